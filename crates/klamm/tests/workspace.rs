@@ -23,11 +23,27 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ("client", &["net", "security"]),
     ("broker", &["quorum", "controller", "replica", "coordinator", "security", "log", "net"]),
     ("streams", &["client"]),
-    ("connect", &["client"]),
-    ("connectors", &["connect", "client"]),
+    ("connect", &["client", "net"]),
+    ("connectors", &["connect", "client", "net"]),
+    ("registry", &["client", "net"]),
     ("console", &["client"]),
     ("mirror", &["connect", "client"]),
-    ("klamm", &["broker", "client", "streams", "connect", "connectors", "mirror", "console", "log", "net"]),
+    (
+        "klamm",
+        &[
+            "broker",
+            "client",
+            "streams",
+            "connect",
+            "connectors",
+            "mirror",
+            "registry",
+            "console",
+            "security",
+            "log",
+            "net",
+        ],
+    ),
 ];
 
 /// Crates from elsewhere that bring time, chance, threads or the outside world with them.

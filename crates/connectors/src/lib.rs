@@ -1,0 +1,1 @@
+//! Connectors for files, databases, object stores, HTTP and search indexes.
