@@ -10,6 +10,8 @@
 //! - An idle connection holds no buffer ([`BufferPool`]).
 
 mod buffer_pool;
+#[cfg(feature = "http")]
+pub mod http;
 mod inbound;
 mod network;
 mod outbound;
