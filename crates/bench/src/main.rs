@@ -10,7 +10,6 @@
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a program that prints what it measured")]
 
 mod arguments;
-mod clients;
 mod failure;
 mod load;
 mod machine;

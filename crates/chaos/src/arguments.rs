@@ -1,7 +1,6 @@
 //! The command line.
 
 use std::path::PathBuf;
-use std::process::Command;
 use std::time::Duration;
 
 use clap::Parser;
@@ -47,6 +46,10 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "SECONDS", default_value_t = 60)]
     sync_within: u64,
 
+    /// Also run producers and consumers of librdkafka, Java and franz-go, and show how long each fault stops them
+    #[arg(long)]
+    pub(crate) foreign_clients: bool,
+
     /// Keep the voters in the nodes' files instead of the metadata log
     #[arg(long)]
     pub(crate) static_voters: bool,
@@ -83,21 +86,7 @@ impl Arguments {
 
     /// The binary that was named, or the one that the sources make, in the profile in which this program was made.
     pub(crate) fn klamm(&self) -> Result<PathBuf> {
-        if let Some(binary) = &self.klamm {
-            return Ok(binary.clone());
-        }
-        let binary = std::env::current_exe()?.with_file_name("klamm");
-        let mut build = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-        build
-            .args(["build", "--quiet", "-p", "klamm", "--bin", "klamm"])
-            .current_dir(env!("CARGO_MANIFEST_DIR"));
-        if binary.parent().is_some_and(|folder| folder.ends_with("release")) {
-            build.arg("--release");
-        }
-        match build.status()?.success() {
-            true => Ok(binary),
-            false => Err(Failure::new("klamm could not be built")),
-        }
+        self.klamm.clone().map_or_else(klamm_peers::build_klamm, Ok).map_err(Failure::new)
     }
 
     /// The faults to draw from.

@@ -8,6 +8,7 @@ use crate::check::check;
 use crate::cluster::Cluster;
 use crate::draw::{Draws, Kind};
 use crate::failure::Result;
+use crate::foreign_clients::ForeignClients;
 use crate::history::History;
 use crate::load::{Load, Told};
 use crate::report::{Row, print_header, print_row, print_summary, print_violations};
@@ -36,6 +37,10 @@ async fn run_in(arguments: &Arguments, seed: u64, folder: &Path) -> Result<bool>
         return Ok(false);
     }
     let admin = cluster.admin()?;
+    let mut foreign = match arguments.foreign_clients {
+        true => Some(ForeignClients::start(&admin, cluster.bootstrap()).await?),
+        false => None,
+    };
     let load = Load::start(&admin, &cluster.bootstrap(), arguments.producers, arguments.rate).await?;
     let mut draws = Draws::new(seed, arguments.nodes, kinds);
     let mut rows = Vec::new();
@@ -45,12 +50,18 @@ async fn run_in(arguments: &Arguments, seed: u64, folder: &Path) -> Result<bool>
         let row = suffer(&mut cluster, &load, arguments, &mut draws, cycle, &mut complaints).await?;
         print_row(&row);
         let is_in_sync = row.in_sync_after.is_some();
+        if let Some(clients) = foreign.take_if(|_| is_in_sync) {
+            foreign = Some(clients.end_cycle(row.draw.kind).await?);
+        }
         rows.push(row);
         if !is_in_sync {
             break;
         }
     }
     print_summary(&rows);
+    if let Some(clients) = foreign {
+        clients.finish();
+    }
     let told = load.finish(&admin).await?;
     let is_clean = judge(told, complaints);
     if is_clean && !arguments.keep {

@@ -15,6 +15,7 @@ mod cluster;
 mod cycle;
 mod draw;
 mod failure;
+mod foreign_clients;
 mod history;
 mod load;
 mod node;

@@ -12,9 +12,8 @@
 use std::error::Error;
 use std::fs;
 use std::io::{self, Write};
-use std::path::{Path, PathBuf};
-use std::process::{Command, ExitCode};
-use std::{env, path};
+use std::path::{self, Path};
+use std::process::ExitCode;
 
 use clap::Parser;
 use serde_json::Value;
@@ -101,27 +100,10 @@ fn subjects(arguments: &Arguments) -> Result<Vec<Subject>, Box<dyn Error>> {
         (Some(address), _) => vec![Subject::Address(address.clone())],
         (None, Some(binary)) => vec![Subject::Software(Software::Klamm(path::absolute(binary)?))],
         (None, None) if arguments.kafka_only => Vec::new(),
-        (None, None) => vec![Subject::Software(Software::Klamm(build_klamm()?))],
+        (None, None) => vec![Subject::Software(Software::Klamm(klamm_peers::build_klamm()?))],
     };
     if arguments.beside_kafka || arguments.kafka_only {
         subjects.push(Subject::Software(Software::Kafka));
     }
     Ok(subjects)
-}
-
-/// The binary, built in the profile this program was built in, beside which it then lies.
-fn build_klamm() -> Result<PathBuf, Box<dyn Error>> {
-    let this = env::current_exe()?;
-    let folder = this.parent().ok_or("this program lies in no folder")?;
-    let cargo = env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let mut build = Command::new(cargo);
-    build.args(["build", "--quiet", "-p", "klamm", "--bin", "klamm"]);
-    if folder.ends_with("release") {
-        build.arg("--release");
-    }
-    build.current_dir(env!("CARGO_MANIFEST_DIR"));
-    if !build.status()?.success() {
-        return Err("klamm could not be built".into());
-    }
-    Ok(folder.join("klamm"))
 }

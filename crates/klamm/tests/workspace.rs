@@ -16,7 +16,7 @@ const MACHINES: &[&str] = &["quorum", "controller", "replica", "coordinator", "s
 /// Input and output behind small seams.
 const MECHANISMS: &[&str] = &["log", "net"];
 /// What proves the others; nothing depends on it.
-const PROOF: &[&str] = &["sim", "chaos", "conformance", "bench"];
+const PROOF: &[&str] = &["peers", "sim", "chaos", "conformance", "bench"];
 
 /// What each program may use besides the vocabulary.
 const PROGRAMS: &[(&str, &[&str])] = &[
@@ -141,7 +141,9 @@ fn allowed(name: &str) -> Option<Vec<&'static str>> {
     }
     if PROOF.contains(&name) {
         let programs = PROGRAMS.iter().map(|(program, _)| *program);
-        return Some([VOCABULARY, MACHINES, MECHANISMS].concat().into_iter().chain(programs).collect());
+        return Some(
+            [VOCABULARY, MACHINES, MECHANISMS, &["peers"]].concat().into_iter().chain(programs).collect(),
+        );
     }
     let (_, below) = PROGRAMS.iter().find(|(program, _)| *program == name)?;
     Some([VOCABULARY, below].concat())

@@ -33,6 +33,8 @@ pub(crate) struct Scale {
     pub(crate) partitions: i32,
     /// Partitions of a cluster, each with a replica on every node.
     pub(crate) replicated_partitions: i32,
+    /// How often a leader is killed under foreign clients.
+    pub(crate) kills: usize,
 }
 
 impl Scale {
@@ -49,6 +51,7 @@ impl Scale {
             idle_connections: 10_000,
             partitions: 10_000,
             replicated_partitions: 3_000,
+            kills: 50,
         }
     }
 
@@ -78,6 +81,7 @@ impl Scale {
             idle_connections: 1_000,
             partitions: 1_000,
             replicated_partitions: 300,
+            kills: 5,
         }
     }
 }

@@ -12,7 +12,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 pub(crate) use cluster::Cluster;
-pub(crate) use kafka::{VERSION as KAFKA_VERSION, jvm as kafka_jvm};
+pub(crate) use kafka::VERSION as KAFKA_VERSION;
 pub(crate) use node::Node;
 use node::Places;
 
@@ -68,12 +68,12 @@ impl Launcher {
     }
 }
 
-/// Klamm's binary: the one that was named, or the release build of these sources.
+/// Klamm's binary: the one that was named, or one that is built from these sources.
 pub(crate) fn klamm_binary(arguments: &Arguments) -> Result<PathBuf> {
-    if arguments.needs_build() {
-        klamm::build()?;
+    match arguments.needs_build() {
+        true => klamm_peers::build_klamm().map_err(Failure::Other),
+        false => Ok(arguments.klamm.clone().unwrap_or_default()),
     }
-    arguments.klamm.clone().map_or_else(klamm::beside_this_binary, Ok)
 }
 
 /// Runs a program that prepares something, to its end. What it said becomes the failure.

@@ -4,21 +4,20 @@
 //! with the reason.
 
 use std::cell::{OnceCell, RefCell};
-use std::env;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+
+use klamm_peers::jars::{self, Jars};
+use klamm_peers::{fetch_step, python};
 
 use crate::check::{Fault, Verdict};
 use crate::program::Output;
 
 mod crates;
 mod go;
-mod jars;
-mod python;
 mod tool_server;
 
 pub(crate) use crates::{Crate, EXECUTABLES};
-use jars::Jars;
 use tool_server::ToolServer;
 
 /// What has been found or fetched so far, each at most once in a run.
@@ -38,11 +37,8 @@ type Found = Result<PathBuf, String>;
 impl Peers {
     /// Fetched software goes to `$KLAMM_PEERS`, or to `~/.cache/klamm-peers`.
     pub(crate) fn new() -> Self {
-        let home = || PathBuf::from(env::var_os("HOME").unwrap_or_default());
-        let folder =
-            env::var_os("KLAMM_PEERS").map_or_else(|| home().join(".cache/klamm-peers"), PathBuf::from);
         Self {
-            folder,
+            folder: klamm_peers::folder(),
             kcat: OnceCell::new(),
             python: OnceCell::new(),
             franz_go: OnceCell::new(),
@@ -117,16 +113,4 @@ fn on_path(program: &str, harmless: &str) -> Found {
         Ok(_) => Ok(PathBuf::from(program)),
         Err(error) => Err(format!("{program} is not installed ({error})")),
     }
-}
-
-/// Runs a step of fetching something; what it said becomes the reason if it fails.
-fn fetch_step(command: &mut Command, what: &str) -> Result<(), String> {
-    let output = command.output().map_err(|error| format!("{what}: {error}"))?;
-    if output.status.success() {
-        return Ok(());
-    }
-    let said = [output.stdout, output.stderr].concat();
-    let said = String::from_utf8_lossy(&said);
-    let last = said.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("it said nothing");
-    Err(format!("{what}: {last}"))
 }

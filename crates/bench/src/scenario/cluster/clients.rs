@@ -1,84 +1,83 @@
-//! A leader that dies, as other people's clients notice it.
+//! Fail-over as librdkafka, Java and franz-go clients see it.
 
 use std::thread;
 use std::time::{Duration, Instant};
 
+use klamm_peers::failover::Clients;
+
 use super::Goal::AtMost;
 use super::{Figures, Metric, Scenario, Stage};
-use crate::clients::{Client, Work, Worker};
-use crate::failure::Result;
-use crate::target::Cluster;
-use crate::wire::Topic;
+use crate::failure::{Failure, Result};
+use crate::target::{Cluster, Target};
+use crate::wire::{Connection, Topic, active_controller};
 
-const START_TIME_MAX: Duration = Duration::from_secs(60);
-/// How long all goes well before the kill: clients do not ask for metadata again and again.
+/// Kafka needs half a minute for each kill.
+const KAFKA_KILLS: usize = 3;
+/// The time before a kill. franz-go asks for metadata at most every five seconds.
 const QUIET: Duration = Duration::from_secs(6);
-/// After this every client is back.
-const AFTERMATH: Duration = Duration::from_secs(6);
-const GAP_MS_MAX: f64 = 500.0;
+/// The killed node stays down at least this long, and until every client is back.
+const DOWN: Duration = Duration::from_secs(1);
 
 pub(super) fn scenarios() -> Vec<Scenario> {
-    vec![
-        scenario("cluster-kill-librdkafka", Client::Librdkafka),
-        scenario("cluster-kill-java", Client::Java),
-        scenario("cluster-kill-franz-go", Client::FranzGo),
-    ]
-}
-
-fn scenario(name: &str, client: Client) -> Scenario {
-    let metric = |name| Metric::new(name).absolute(AtMost(GAP_MS_MAX));
-    Scenario {
-        name: name.to_owned(),
+    let metrics = |client| {
+        [("median", 200.0), ("longest", 500.0)]
+            .map(|(figure, ms)| Metric::new(format!("{client}, {figure} ms").leak()).absolute(AtMost(ms)))
+    };
+    vec![Scenario {
+        name: "cluster-clients".to_owned(),
         about: format!(
-            "SIGKILL of a partition's leader: the longest time in which no record of {client:?}'s producers and consumer gets \
-             through, acks=all"
+            "50 (quick: 5; Kafka: {KAFKA_KILLS}) SIGKILLs of a partition's leader: the pause of producers (acks=all, a record every \
+             20 ms) and consumers with default settings"
         ),
         floor: None,
         is_quick: false,
-        metrics: vec![metric("producer ms"), metric("idempotent producer ms"), metric("consumer ms")],
-        rounds_max: u32::MAX,
-        run: Box::new(move |stage| run(stage, client)),
-    }
+        metrics: Clients::names()
+            .flat_map(metrics)
+            .chain([Metric::new("% on the active controller")])
+            .collect(),
+        rounds_max: 1,
+        run: Box::new(|stage| {
+            let cluster = stage.cluster()?;
+            stage.with_replicated_topic(&mut cluster.borrow_mut(), 1, |cluster, topic| {
+                run(stage, cluster, topic)
+            })
+        }),
+    }]
 }
 
-fn run(stage: &Stage<'_>, client: Client) -> Result<Figures> {
-    let cluster = stage.cluster()?;
-    stage.with_replicated_topic(&mut cluster.borrow_mut(), 1, |cluster, topic| {
-        match start(client, cluster, topic) {
-            Ok(workers) => kill_leader(stage, cluster, topic, &workers),
-            Err(reason) => {
-                eprintln!("skipped: {client:?} cannot be had: {reason}");
-                Ok(Figures { values: vec![None; 3], is_driver_bound: false })
-            }
-        }
-    })
+/// The outcome of one kill.
+struct Kill {
+    was_controller: bool,
+    /// The pause of each client.
+    pauses: Vec<Duration>,
 }
 
-/// Two producers, and a consumer of what they write.
-fn start(client: Client, cluster: &Cluster, topic: &Topic) -> Result<Vec<Worker>> {
-    let nodes = cluster.addresses();
-    let works = [Work::Produce, Work::ProduceIdempotently, Work::Consume];
-    let workers = works.map(|work| client.start(&nodes, &topic.name, work));
-    let workers = workers.into_iter().collect::<Result<Vec<_>>>()?;
-    workers.iter().try_for_each(|worker| worker.wait_until_it_goes(START_TIME_MAX))?;
-    Ok(workers)
+fn run(stage: &Stage<'_>, cluster: &mut Cluster, topic: &Topic) -> Result<Figures> {
+    let servers: Vec<String> = cluster.addresses().iter().map(ToString::to_string).collect();
+    let clients = Clients::start(&servers.join(","), &topic.name).map_err(Failure::Other)?;
+    let count = if stage.target == Target::Kafka { KAFKA_KILLS } else { stage.scale.kills };
+    let kills =
+        (0..count).map(|_| kill_leader(stage, cluster, topic, &clients)).collect::<Result<Vec<_>>>()?;
+    let figures = (0..Clients::names().count()).flat_map(|client| {
+        let mut pauses: Vec<_> = kills.iter().map(|kill| kill.pauses[client]).collect();
+        pauses.sort();
+        [pauses[count / 2], pauses[count - 1]].map(|pause| pause.as_secs_f64() * 1e3)
+    });
+    let on_controller = kills.iter().filter(|kill| kill.was_controller).count();
+    Ok(Figures::new(figures.chain([100.0 * on_controller as f64 / count as f64])))
 }
 
-fn kill_leader(
-    stage: &Stage<'_>,
-    cluster: &mut Cluster,
-    topic: &Topic,
-    workers: &[Worker],
-) -> Result<Figures> {
+fn kill_leader(stage: &Stage<'_>, cluster: &mut Cluster, topic: &Topic, clients: &Clients) -> Result<Kill> {
     thread::sleep(QUIET);
     let nodes = cluster.addresses();
     let leader = topic.leaders(nodes[0])?[0];
+    let was_controller = active_controller(&mut Connection::open(nodes[0])?)? == Some(leader);
     let begin = Instant::now();
     cluster.node_mut(leader).kill()?;
-    thread::sleep(AFTERMATH);
-    let gaps = workers.iter().map(|worker| worker.longest_gap_since(begin).as_secs_f64() * 1e3);
-    let figures = Figures::new(gaps);
+    thread::sleep(DOWN);
+    let pauses = clients.pauses_since(begin).map_err(Failure::Other)?;
+    eprintln!("killed the leader{}: {pauses:.1?}", if was_controller { " and controller" } else { "" });
     cluster.node_mut(leader).start(stage.launcher)?;
     topic.wait_until_replicated(&nodes)?;
-    Ok(figures)
+    Ok(Kill { was_controller, pauses })
 }

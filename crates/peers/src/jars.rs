@@ -7,10 +7,11 @@ use std::process::Command;
 use super::fetch_step;
 
 /// A set of jars with all that they depend on.
-pub(super) struct Jars {
+pub struct Jars {
     /// Also the folder's name, with the version.
     name: &'static str,
-    version: &'static str,
+    /// Kafka's release.
+    pub version: &'static str,
     artifacts: &'static [&'static str],
 }
 
@@ -25,9 +26,10 @@ const LOGGING: &str = r#"<Configuration status="ERROR"><Appenders><Console name=
 const LOGGING_FILE: &str = "quiet.xml";
 
 impl Jars {
-    pub(super) const BROKER: Self = Self { name: "broker", version: "4.4.0", artifacts: &["kafka_2.13"] };
+    /// The release that Klamm is compatible with.
+    pub const BROKER: Self = Self { name: "broker", version: "4.4.0", artifacts: &["kafka_2.13"] };
     /// The newest release whose tools are all in the registry.
-    pub(super) const TOOLS: Self = Self {
+    pub const TOOLS: Self = Self {
         name: "tools",
         version: "4.3.1",
         artifacts: &[
@@ -55,7 +57,7 @@ fn dependency(group: &str, artifact: &str, version: &str) -> String {
 }
 
 /// The folder of these jars, fetched first if it is not there. A folder counts once its mark `.done` stands in it.
-pub(super) fn fetch(peers: &Path, jars: &Jars) -> Result<PathBuf, String> {
+pub fn fetch(peers: &Path, jars: &Jars) -> Result<PathBuf, String> {
     fetch_step(Command::new("java").arg("-version"), "java is needed")?;
     let kafka = peers.join("kafka");
     let folder = kafka.join(format!("{}-{}", jars.name, jars.version));
@@ -76,11 +78,17 @@ pub(super) fn fetch(peers: &Path, jars: &Jars) -> Result<PathBuf, String> {
 }
 
 /// A JVM for a class of the jars in this folder.
-pub(super) fn java(folder: &Path, class: &str) -> Command {
+pub fn java(folder: &Path, class: &str) -> Command {
+    let mut command = jvm(folder, &["-Xshare:auto", "-XX:TieredStopAtLevel=4"]);
+    command.arg(class);
+    command
+}
+
+/// A JVM with these options that finds the jars in this folder; the caller adds the class or source file.
+pub fn jvm(folder: &Path, options: &[&str]) -> Command {
     let mut command = Command::new("java");
     let logging = folder.with_file_name(LOGGING_FILE);
-    command.arg("-Xshare:auto").arg("-XX:TieredStopAtLevel=4");
-    command.arg(format!("-Dlog4j2.configurationFile={}", logging.display()));
-    command.arg("-cp").arg(folder.join("*")).arg(class);
+    command.args(options).arg(format!("-Dlog4j2.configurationFile={}", logging.display()));
+    command.arg("-cp").arg(folder.join("*"));
     command
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-const pause = 2 * time.Millisecond
+const pause = 20 * time.Millisecond
 
 func main() {
 	bootstrap, topic, work := os.Args[1], os.Args[2], os.Args[3]

@@ -4,26 +4,29 @@ librdkafka.py BOOTSTRAP TOPIC produce|produce-idempotent|consume
 """
 
 import sys
+import time
 
-from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartition
 
-PAUSE_SECONDS = 0.002
+PAUSE_SECONDS = 0.02
 
 
-def produce(bootstrap, topic, idempotent):
-    config = {"bootstrap.servers": bootstrap, "enable.idempotence": idempotent, "linger.ms": 0}
+def produce(bootstrap: str, topic: str, idempotent: bool) -> None:
+    config = {"bootstrap.servers": bootstrap, "enable.idempotence": idempotent}
     producer = Producer(config)
 
-    def delivered(error, _):
+    def delivered(error: KafkaError | None, _: Message) -> None:
         if error is None:
             print("record", flush=True)
 
     while True:
         producer.produce(topic, b"x", partition=0, on_delivery=delivered)
+        due = time.monotonic() + PAUSE_SECONDS
         producer.poll(PAUSE_SECONDS)
+        time.sleep(max(0.0, due - time.monotonic()))
 
 
-def consume(bootstrap, topic):
+def consume(bootstrap: str, topic: str) -> None:
     config = {"bootstrap.servers": bootstrap, "group.id": "librdkafka", "auto.offset.reset": "latest"}
     consumer = Consumer(config)
     consumer.assign([TopicPartition(topic, 0)])

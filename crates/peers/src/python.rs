@@ -8,7 +8,7 @@ use super::fetch_step;
 const PACKAGE: &str = "confluent-kafka==2.16.1";
 
 /// The environment's Python, made first if it is not there.
-pub(super) fn fetch(peers: &Path) -> Result<PathBuf, String> {
+pub fn fetch(peers: &Path) -> Result<PathBuf, String> {
     let folder = peers.join("python").join(PACKAGE.replace("==", "-"));
     let python = folder.join("bin/python");
     if !imports(&python) {

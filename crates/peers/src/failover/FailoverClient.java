@@ -10,7 +10,7 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
 
 /** Produces or consumes without pause and prints a line for each record that got through. */
 public class FailoverClient {
-    private static final long PAUSE_MS = 2;
+    private static final long PAUSE_MS = 20;
 
     public static void main(String[] args) throws Exception {
         Properties config = new Properties();

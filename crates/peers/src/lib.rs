@@ -1,0 +1,54 @@
+//! The software that conformance, chaos and benchmarks run: Apache Kafka, foreign clients, and Klamm's own binary.
+//!
+//! Foreign software is fetched from its registry on first use, into [`folder`]. Errors are sentences for the person who
+//! started the run.
+
+use std::env;
+use std::path::PathBuf;
+use std::process::Command;
+
+pub mod failover;
+pub mod jars;
+pub mod python;
+
+/// Returns the folder for fetched software: `$KLAMM_PEERS`, or `~/.cache/klamm-peers`.
+pub fn folder() -> PathBuf {
+    let cache = || PathBuf::from(env::var_os("HOME").unwrap_or_default()).join(".cache/klamm-peers");
+    env::var_os("KLAMM_PEERS").map_or_else(cache, PathBuf::from)
+}
+
+/// Builds `klamm` in the profile of the running program, and returns its path.
+pub fn build_klamm() -> Result<PathBuf, String> {
+    build(&["-p", "klamm", "--bin", "klamm"]).map(|folder| folder.join("klamm"))
+}
+
+/// Builds an example of a package in the profile of the running program, and returns its path.
+pub fn build_example(package: &str, example: &str) -> Result<PathBuf, String> {
+    build(&["-p", package, "--example", example]).map(|folder| folder.join("examples").join(example))
+}
+
+/// Returns the folder that cargo has built into.
+fn build(target: &[&str]) -> Result<PathBuf, String> {
+    let mut folder =
+        env::current_exe().map_err(|error| format!("cannot find this program's path: {error}"))?;
+    folder.pop();
+    let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    cargo.args(["build", "--quiet"]).args(target).current_dir(env!("CARGO_MANIFEST_DIR"));
+    cargo.args(folder.ends_with("release").then_some("--release"));
+    match cargo.status().map_err(|error| format!("cannot run cargo: {error}"))?.success() {
+        true => Ok(folder),
+        false => Err(format!("cargo build {} failed", target.join(" "))),
+    }
+}
+
+/// Runs one step of fetching. If it fails, the error is `what` and the last line of its output.
+pub fn fetch_step(command: &mut Command, what: &str) -> Result<(), String> {
+    let output = command.output().map_err(|error| format!("{what}: {error}"))?;
+    if output.status.success() {
+        return Ok(());
+    }
+    let said = [output.stdout, output.stderr].concat();
+    let said = String::from_utf8_lossy(&said);
+    let last = said.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("it said nothing");
+    Err(format!("{what}: {last}"))
+}
