@@ -46,12 +46,11 @@ struct State {
 }
 
 impl Membership {
-    pub(super) fn start(cluster: Arc<Cluster>, group: String) -> Arc<Self> {
-        let random = || u128::from(RandomState::new().hash_one(0));
+    pub(super) fn start(cluster: Arc<Cluster>, group: String, member_id: Uuid) -> Arc<Self> {
         let membership = Arc::new(Self {
             cluster,
             group,
-            member_id: Uuid::from_u128(random() << 64 | random()).to_string(),
+            member_id: member_id.to_string(),
             state: Mutex::default(),
             wake: Notify::new(),
             changed: Notify::new(),
@@ -183,6 +182,12 @@ impl Membership {
         self.changed.notify_waiters();
         pause
     }
+}
+
+/// Returns an id that no other member has.
+pub(super) fn random_member_id() -> Uuid {
+    let random = || u128::from(RandomState::new().hash_one(0));
+    Uuid::from_u128(random() << 64 | random())
 }
 
 /// Heartbeats until it is aborted.

@@ -15,7 +15,7 @@ use std::time::Duration;
 use klamm_net::{Network, TcpNetwork};
 use klamm_protocol::messages::share_fetch_response::PartitionData;
 use klamm_protocol::messages::{ShareAcknowledgeRequest, ShareFetchRequest};
-use klamm_protocol::{ApiKey, ErrorCode};
+use klamm_protocol::{ApiKey, ErrorCode, Uuid};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -95,11 +95,20 @@ impl ShareConsumer {
 
     /// The same over another network, such as a simulated one.
     pub fn with_network(config: ConsumerConfig, network: Arc<dyn Network>) -> Result<Self, ConfigError> {
+        Self::with_member_id(config, network, membership::random_member_id())
+    }
+
+    /// The same with a given member id, so that a simulation can be repeated. No other member may have it.
+    pub fn with_member_id(
+        config: ConsumerConfig,
+        network: Arc<dyn Network>,
+        member_id: Uuid,
+    ) -> Result<Self, ConfigError> {
         config.validate()?;
         let group = config.group_id.clone().ok_or(ConfigError::Missing { name: "group.id" })?;
         let cluster = Cluster::with_network(config.client.clone(), network);
         Ok(Self {
-            membership: Membership::start(Arc::clone(&cluster), group.clone()),
+            membership: Membership::start(Arc::clone(&cluster), group.clone(), member_id),
             cluster,
             config,
             group,
@@ -157,8 +166,10 @@ impl ShareConsumer {
     /// Acknowledges what was delivered, and waits until that is stored.
     ///
     /// # Errors
-    /// The first one. Records whose time was over are delivered again.
+    /// The first one. Records whose time was over are delivered again. After `SHARE_SESSION_NOT_FOUND` they may be:
+    /// the session ended before the leader confirmed their acknowledgements.
     pub async fn commit(&mut self) -> Result<(), ConsumeError> {
+        self.sessions.values_mut().for_each(|session| session.unconfirmed = None);
         self.finish_delivered();
         let errors_before = self.errors.len();
         loop {
@@ -175,11 +186,14 @@ impl ShareConsumer {
                 _ => break,
             }
         }
-        if self.errors.len() > errors_before {
-            Err(self.errors.remove(errors_before).expect("it is there"))
-        } else {
-            Ok(())
-        }
+        let refused = self.errors.remove(errors_before);
+        refused.or_else(|| self.unconfirmed()).map_or(Ok(()), Err)
+    }
+
+    fn unconfirmed(&self) -> Option<ConsumeError> {
+        let place = self.sessions.values().find_map(|session| session.unconfirmed)?;
+        let partition = partition_of(&self.cluster.metadata(), place)?;
+        Some(ConsumeError::Partition { partition, code: ErrorCode::SHARE_SESSION_NOT_FOUND })
     }
 
     /// Acknowledges what was delivered, gives back the rest and leaves the group.

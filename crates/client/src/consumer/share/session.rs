@@ -20,6 +20,10 @@ pub(super) struct Session {
     epoch: i32,
     known: BTreeSet<Place>,
     acknowledgements: BTreeMap<Place, Vec<AcknowledgementBatch>>,
+    /// A partition whose acknowledgements are in the request in flight.
+    in_flight: Option<Place>,
+    /// A partition whose acknowledgements were lost with a session.
+    pub(super) unconfirmed: Option<Place>,
 }
 
 impl Session {
@@ -27,6 +31,8 @@ impl Session {
     pub(super) fn add(&mut self, place: Place, batches: Vec<AcknowledgementBatch>) {
         if self.known.contains(&place) {
             self.acknowledgements.entry(place).or_default().extend(batches);
+        } else {
+            self.unconfirmed = Some(place);
         }
     }
 
@@ -39,7 +45,7 @@ impl Session {
         if wanted.is_empty() && self.known.is_empty() {
             return None;
         }
-        let mut acknowledgements = std::mem::take(&mut self.acknowledgements);
+        let mut acknowledgements = self.take_acknowledgements();
         let gone = self.known.difference(wanted).filter(|place| !acknowledgements.contains_key(place));
         let gone: Vec<Place> = gone.copied().collect();
         let named = wanted.difference(&self.known).chain(acknowledgements.keys());
@@ -73,7 +79,7 @@ impl Session {
             return None;
         }
         let mut topics: Vec<AcknowledgeTopic> = Vec::new();
-        for ((topic_id, partition_index), batches) in std::mem::take(&mut self.acknowledgements) {
+        for ((topic_id, partition_index), batches) in self.take_acknowledgements() {
             let batches = batches.into_iter().map(|batch| share_acknowledge_request::AcknowledgementBatch {
                 first_offset: batch.first_offset,
                 last_offset: batch.last_offset,
@@ -91,14 +97,21 @@ impl Session {
         Some(ShareAcknowledgeRequest { share_session_epoch, topics, ..ShareAcknowledgeRequest::default() })
     }
 
+    fn take_acknowledgements(&mut self) -> BTreeMap<Place, Vec<AcknowledgementBatch>> {
+        self.in_flight = self.acknowledgements.keys().next().copied();
+        std::mem::take(&mut self.acknowledgements)
+    }
+
     /// The leader has taken the last request.
     pub(super) fn answered(&mut self) {
         self.epoch = self.epoch.checked_add(1).unwrap_or(1);
+        self.in_flight = None;
     }
 
     /// The leader does not know the session, or it cannot be told whether it does: the next request opens another.
     pub(super) fn lost(&mut self) {
-        *self = Self::default();
+        let waiting = self.acknowledgements.keys().next().copied();
+        *self = Self { unconfirmed: self.unconfirmed.or(self.in_flight).or(waiting), ..Self::default() };
     }
 }
 
@@ -144,6 +157,24 @@ mod tests {
         let third = session.fetch(&[(TOPIC, 0)].into()).expect("there is something to fetch");
         let forgotten = ForgottenTopic { topic_id: TOPIC, partitions: vec![1] };
         assert_eq!((third.topics, third.forgotten_topics_data), (vec![], vec![forgotten]));
+    }
+
+    #[test]
+    fn acknowledgements_are_unconfirmed_if_the_session_is_lost_before_their_answer() {
+        let steps: [fn(&mut Session); 3] = [
+            |session| session.add((TOPIC, 0), vec![batch(0, 4)]),
+            |session| drop(session.acknowledge(false)),
+            Session::answered,
+        ];
+        for done in 0..=steps.len() {
+            let mut session = Session::default();
+            assert!(session.fetch(&[(TOPIC, 0)].into()).is_some());
+            session.answered();
+            steps[..done].iter().for_each(|step| step(&mut session));
+            session.lost();
+            steps[done..].iter().for_each(|step| step(&mut session));
+            assert_eq!(session.unconfirmed.is_some(), done < steps.len(), "lost after {done} steps");
+        }
     }
 
     #[test]
