@@ -67,11 +67,15 @@ pub mod data;
 
 mod connector_events;
 mod converter;
+mod converters;
 mod error;
+mod file_stream;
 mod plugins;
+mod predicates;
 mod record;
 mod sink;
 mod source;
+mod transforms;
 
 pub use klamm_client::TopicPartition;
 

@@ -190,6 +190,21 @@ impl Setting {
     /// The same with a check that also sees that there is no value.
     #[must_use]
     pub fn check_any(
+        self,
+        check: impl Fn(Option<&str>) -> Result<(), String> + Send + Sync + 'static,
+    ) -> Self {
+        let plain = Self::new(&self.name, self.kind);
+        self.check_whole(move |value| {
+            check(value).map_err(|problem| {
+                let shown = value.map_or_else(|| "null".to_owned(), |text| plain.shown_value(text));
+                Error::invalid_value(&plain.name, &shown, problem).to_string()
+            })
+        })
+    }
+
+    /// The same with a check that returns the whole message, without `Invalid value` before it.
+    #[must_use]
+    pub fn check_whole(
         mut self,
         check: impl Fn(Option<&str>) -> Result<(), String> + Send + Sync + 'static,
     ) -> Self {
@@ -200,7 +215,7 @@ impl Setting {
     /// The same, limited to these values.
     #[must_use]
     pub fn one_of(self, values: &'static [&'static str]) -> Self {
-        self.check(move |value| match values.contains(&value) {
+        self.check_any(move |value| match value.is_some_and(|value| values.contains(&value)) {
             true => Ok(()),
             false => Err(format!("String must be one of: {}", values.join(", "))),
         })
@@ -209,10 +224,17 @@ impl Setting {
     /// The same, limited to numbers from `min` on.
     #[must_use]
     pub fn at_least(self, min: i64) -> Self {
-        self.check(move |value| match value.trim().parse::<f64>() {
-            Ok(number) if number < min as f64 => Err(format!("Value must be at least {min}")),
+        self.check_any(move |value| match value.map(str::parse::<f64>) {
+            None => Err("Value must be non-null".to_owned()),
+            Some(Ok(number)) if number < min as f64 => Err(format!("Value must be at least {min}")),
             _ => Ok(()),
         })
+    }
+
+    /// The same, but its text may not be empty.
+    #[must_use]
+    pub fn non_empty(self) -> Self {
+        self.check(|value| if value.is_empty() { Err("String must be non-empty".to_owned()) } else { Ok(()) })
     }
 
     /// The setting's name.
@@ -268,11 +290,7 @@ impl ConfigDef {
         for setting in &self.settings {
             let given = settings.get(&setting.name).map(String::as_str);
             let value = setting.read(given).map_err(Error::config)?;
-            let failed = setting.checks.iter().find_map(|check| check(value.as_deref()).err());
-            if let Some(message) = failed {
-                let shown = setting.shown_value(value.as_deref().unwrap_or("null"));
-                return Err(Error::invalid_value(&setting.name, &shown, message));
-            }
+            setting.run_checks(value.as_deref()).map_err(Error::config)?;
         }
         Ok(())
     }
@@ -293,6 +311,18 @@ impl Setting {
     }
 
     pub(crate) fn shown_value(&self, text: &str) -> String {
-        if self.kind == Kind::Password { "[hidden]".to_owned() } else { text.to_owned() }
+        match self.kind {
+            Kind::Password => "[hidden]".to_owned(),
+            Kind::List => format!("[{}]", text.replace(',', ", ")),
+            _ => text.to_owned(),
+        }
+    }
+
+    /// Returns the message of the first check that fails. An optional setting without a value passes.
+    pub(crate) fn run_checks(&self, value: Option<&str>) -> Result<(), String> {
+        if value.is_none() && !self.is_required && self.default.is_none() {
+            return Ok(());
+        }
+        self.checks.iter().try_for_each(|check| check(value))
     }
 }

@@ -68,15 +68,7 @@ impl Setting {
                 None
             }),
         };
-        let is_missing = value.is_none() && !errors.is_empty() && !settings.contains_key(&self.name);
-        if !is_missing {
-            errors.extend(self.checks.iter().filter_map(|check| check(value.as_deref()).err()).map(
-                |problem| {
-                    let shown = self.shown_value(value.as_deref().unwrap_or("null"));
-                    format!("Invalid value {shown} for configuration {}: {problem}", self.name)
-                },
-            ));
-        }
+        errors.extend(self.run_checks(value.as_deref()).err());
         ConfigValue { name: self.name.clone(), value, errors, recommended: self.recommended.clone() }
     }
 }

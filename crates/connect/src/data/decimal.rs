@@ -76,9 +76,12 @@ impl Decimal {
         format!("{}e{}", self.unscaled, -i64::from(self.scale)).parse().unwrap_or(f64::NAN)
     }
 
-    /// The number without an exponent, as in `0.00000012`.
+    /// The number without an exponent, as in `0.00000012`, unless that takes more than 100,000 zeros.
     pub fn to_plain_string(&self) -> String {
         let (sign, digits) = self.digits();
+        if i64::from(self.scale).abs() > DIGITS_MAX {
+            return format!("{sign}{digits}E{:+}", -i64::from(self.scale));
+        }
         if self.scale <= 0 {
             let zeros = if digits == "0" { 0 } else { self.scale.unsigned_abs() as usize };
             return format!("{sign}{digits}{}", "0".repeat(zeros));

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use super::{Schema, Value, civil_from_ms};
+use crate::Error;
 
 /// The Java class of a value, as errors name it.
 pub(crate) fn class_name(value: &Value) -> &'static str {
@@ -23,6 +24,27 @@ pub(crate) fn class_name(value: &Value) -> &'static str {
         Value::Decimal(_) => "java.math.BigDecimal",
         Value::Date(_) | Value::Time(_) | Value::Timestamp(_) => "java.util.Date",
     }
+}
+
+/// The error for a value that is used as one of another class.
+pub(crate) fn class_cast(value: &Value, wanted: &str) -> Error {
+    let found = class_name(value);
+    let message = format!(
+        "class {found} cannot be cast to class {wanted} ({found} and {wanted} are in module java.base of loader 'bootstrap')"
+    );
+    Error::of_class("java.lang.ClassCastException", message)
+}
+
+pub(crate) fn illegal_argument(message: impl Into<String>) -> Error {
+    Error::of_class("java.lang.IllegalArgumentException", message)
+}
+
+pub(crate) fn serialization(message: impl Into<String>) -> Error {
+    Error::of_class("org.apache.kafka.common.errors.SerializationException", message)
+}
+
+pub(crate) fn number_format(text: &str) -> Error {
+    Error::of_class("java.lang.NumberFormatException", format!("For input string: \"{text}\""))
 }
 
 /// A schema as errors name it, such as `Schema{STRING}`.

@@ -4,20 +4,31 @@
 //! Logical types ([`Schema::timestamp`] and others) are schemas with well-known names over a primitive type, and their
 //! values are of the variant with that name.
 
+pub mod json;
+
 mod calendar;
+mod date_format;
 mod decimal;
-mod java_text;
+pub(crate) mod java_text;
+pub(crate) mod literal;
+pub(crate) mod numbers;
 mod schema;
+mod schema_cache;
 mod structs;
 mod validate;
 mod value;
 
-pub use calendar::{Civil, civil_from_ms, ms_from_civil};
+pub use calendar::{Civil, DAY_MS, civil_from_ms, ms_from_civil};
+pub use date_format::DateFormat;
 pub use decimal::Decimal;
 pub use schema::{DATE, DECIMAL, Field, Schema, TIME, TIMESTAMP, Type};
+pub(crate) use schema_cache::SchemaCache;
 pub use structs::Struct;
 pub use validate::validate;
 pub use value::{Map, Value};
+
+/// Levels of arrays and maps that parsed text may have. The parsers are recursive.
+pub(crate) const DEPTH_MAX: usize = 128;
 
 /// A value with the schema that describes it; `schema` is `None` for data without one.
 #[derive(Debug, Clone, PartialEq, Default)]

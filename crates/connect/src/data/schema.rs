@@ -5,6 +5,10 @@ use std::fmt;
 use std::sync::{Arc, LazyLock};
 
 use super::Value;
+use crate::Error;
+
+/// The exception for a schema that cannot be built.
+pub(crate) const SCHEMA_BUILDER: &str = "org.apache.kafka.connect.errors.SchemaBuilderException";
 
 /// Name of the logical type for calendar days: an int32 of days since 1970.
 pub const DATE: &str = "org.apache.kafka.connect.data.Date";
@@ -34,6 +38,13 @@ pub enum Type {
 }
 
 impl Type {
+    /// Returns the type with this [name](Type::name).
+    pub fn named(name: &str) -> Option<Self> {
+        let numbers = [Self::Int8, Self::Int16, Self::Int32, Self::Int64, Self::Float32, Self::Float64];
+        let others = [Self::Boolean, Self::String, Self::Bytes, Self::Array, Self::Map, Self::Struct];
+        numbers.into_iter().chain(others).find(|kind| kind.name() == name)
+    }
+
     /// The name in lower case, as in `int32`.
     pub fn name(self) -> &'static str {
         match self {
@@ -76,8 +87,14 @@ impl fmt::Display for Type {
 ///     .field("age", Schema::int32().optional());
 /// assert_eq!(person.fields().len(), 2);
 /// ```
-#[derive(Clone, PartialEq)]
+#[derive(Clone)]
 pub struct Schema(Arc<Definition>);
+
+impl PartialEq for Schema {
+    fn eq(&self, other: &Self) -> bool {
+        self.is_same(other) || self.0 == other.0
+    }
+}
 
 /// A field of a struct.
 #[derive(Debug, Clone, PartialEq)]
@@ -227,6 +244,45 @@ impl Schema {
     pub fn field(self, name: impl Into<String>, schema: Self) -> Self {
         let name = name.into();
         self.changed(|definition| definition.fields.push(Field { name, schema }))
+    }
+
+    /// Adds a field whose name comes from a user. Fails if the name is empty or taken.
+    pub fn try_field(self, name: &str, schema: Self) -> Result<Self, Error> {
+        if name.is_empty() {
+            return Err(Error::of_class(SCHEMA_BUILDER, "fieldName cannot be null."));
+        }
+        if self.field_index(name).is_some() {
+            let message = format!("Cannot create field because of field name duplication {name}");
+            return Err(Error::of_class(SCHEMA_BUILDER, message));
+        }
+        Ok(self.field(name, schema))
+    }
+
+    /// Sets a default that comes from a user. Fails if it does not fit the schema.
+    pub(crate) fn try_default(self, value: Value) -> Result<Self, Error> {
+        let invalid = |error| Error::of_class(SCHEMA_BUILDER, "Invalid default value").caused_by(error);
+        super::validate(None, &self, &value).map_err(invalid)?;
+        Ok(if value.is_null() { self } else { self.with_default(value) })
+    }
+
+    /// A map with such keys, whose values may be of any type.
+    pub fn map_of_keys(keys: Self) -> Self {
+        Self::new(Type::Map).changed(|definition| definition.keys = Some(keys))
+    }
+
+    /// Returns a required schema of this type with only the name, version, description and parameters of `self`.
+    pub(crate) fn described_as(&self, kind: Type) -> Self {
+        Self::new(kind).changed(|definition| {
+            definition.name.clone_from(&self.0.name);
+            definition.version = self.0.version;
+            definition.doc.clone_from(&self.0.doc);
+            definition.parameters.clone_from(&self.0.parameters);
+        })
+    }
+
+    /// Whether a struct belongs to this schema. The default is older than the schema that holds it, so its own differs.
+    pub(crate) fn describes(&self, value: &super::Struct) -> bool {
+        value.schema() == self || self.default_value().and_then(Value::as_struct) == Some(value)
     }
 
     fn changed(mut self, change: impl FnOnce(&mut Definition)) -> Self {

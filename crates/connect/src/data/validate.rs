@@ -31,7 +31,7 @@ fn validate_at(schema: &Schema, value: &Value, place: &dyn Fn() -> String) -> Re
         )));
     }
     match value {
-        Value::Struct(value) if value.schema() != schema => Err(Error::data("Struct schemas do not match.")),
+        Value::Struct(value) if !schema.describes(value) => Err(Error::data("Struct schemas do not match.")),
         Value::Struct(value) => value.validate(),
         Value::Array(items) => {
             let place = || format!("element of array {}", place());

@@ -1,5 +1,7 @@
 //! Values: data of any of Connect's types.
 
+use std::collections::HashMap;
+
 use super::{Decimal, Struct};
 
 /// Data. Integers of different sizes are different values, as in Java.
@@ -76,6 +78,23 @@ impl Value {
         match self {
             Self::Bytes(bytes) => Some(bytes),
             Self::String(text) => Some(text.as_bytes()),
+            _ => None,
+        }
+    }
+
+    /// The milliseconds of a date, a time or a timestamp.
+    pub fn as_ms(&self) -> Option<i64> {
+        match *self {
+            Self::Date(ms) | Self::Time(ms) | Self::Timestamp(ms) => Some(ms),
+            _ => None,
+        }
+    }
+
+    /// The field of a struct or the entry of a map with this name.
+    pub fn field(&self, name: &str) -> Option<&Self> {
+        match self {
+            Self::Struct(value) => value.get(name),
+            Self::Map(map) => map.get(name),
             _ => None,
         }
     }
@@ -160,6 +179,49 @@ impl Map {
     pub fn remove(&mut self, key: &str) -> Option<Value> {
         let index = self.0.iter().position(|(known, _)| known.as_str() == Some(key))?;
         Some(self.0.remove(index).1)
+    }
+
+    /// Collects pairs whose keys may repeat: a key keeps its first place and its last value.
+    pub fn merged(pairs: impl IntoIterator<Item = (Value, Value)>) -> Self {
+        /// Up to this many pairs, a search is faster than an index.
+        const SEARCHED_MAX: usize = 32;
+        let pairs: Vec<_> = pairs.into_iter().collect();
+        let is_small = pairs.len() <= SEARCHED_MAX;
+        let mut map = Self(Vec::with_capacity(pairs.len()));
+        let mut places = HashMap::new();
+        for (key, value) in pairs {
+            if is_small {
+                map.insert(key, value);
+                continue;
+            }
+            let place = *places.entry(format!("{key:?}")).or_insert(map.len());
+            match map.0.get_mut(place) {
+                Some(pair) => pair.1 = value,
+                None => map.0.push((key, value)),
+            }
+        }
+        map
+    }
+
+    /// Sorts the pairs as a Java `HashMap` does. The order decides the bytes of a key, and so its partition.
+    #[must_use]
+    pub fn in_java_order(self) -> Self {
+        self.in_hash_order(16)
+    }
+
+    /// Sorts the pairs as a Java `HashMap` of this initial capacity does.
+    pub(crate) fn in_hash_order(mut self, capacity: usize) -> Self {
+        let buckets = capacity.max((self.len() * 4).div_ceil(3)).next_power_of_two();
+        self.0.sort_by_cached_key(|(key, _)| {
+            let hash = match key.as_str() {
+                Some(text) => text
+                    .encode_utf16()
+                    .fold(0u32, |hash, unit| hash.wrapping_mul(31).wrapping_add(unit.into())),
+                None => key.as_i64().unwrap_or(0) as u32,
+            };
+            (hash ^ (hash >> 16)) as usize % buckets
+        });
+        self
     }
 
     /// All pairs in their order.

@@ -4,6 +4,7 @@
 //! and by that without `Connector` at its end, as in Kafka Connect; aliases stand for the names of products that it
 //! replaces.
 
+mod instances;
 mod sink;
 mod source;
 
@@ -158,6 +159,10 @@ impl Plugins {
     /// Those that come with Connect itself.
     pub fn built_in() -> Self {
         Self::none()
+            .with_all(crate::converters::plugins())
+            .with_all(crate::transforms::plugins())
+            .with_all(crate::predicates::plugins())
+            .with_all(crate::file_stream::plugins())
     }
 
     /// The same with one more. One of the same class is replaced.

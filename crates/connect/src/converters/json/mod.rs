@@ -1,0 +1,142 @@
+//! The JSON converter: plain JSON, or an envelope of `schema` and `payload`.
+//!
+//! An envelope's schema is usually much longer than its payload, so both directions cache it as text.
+
+mod node;
+mod read;
+mod write;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use self::node::{Node, Text};
+use self::write::Writer;
+use crate::config::{Config, ConfigDef, Importance, Setting, Width};
+use crate::data::{Schema, SchemaAndValue, SchemaCache};
+use crate::transforms::checks::{null_replacement, one_of_any_case};
+use crate::{Converter, ConverterPlugin, Error};
+
+const NO_ENVELOPE: &str = "JsonConverter with schemas.enable requires \"schema\" and \"payload\" fields and may not \
+    contain additional fields. If you are trying to deserialize plain JSON data, set schemas.enable=false in your \
+    converter configuration.";
+
+#[derive(Default)]
+pub(crate) struct JsonConverter {
+    has_envelope: bool,
+    rules: Rules,
+    /// The schema of all records that are read, from `schema.content`.
+    fixed_schema: Option<Schema>,
+    written: SchemaCache<Arc<str>>,
+    read: Mutex<HashMap<String, Option<Schema>>>,
+    cache_size: usize,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Rules {
+    keeps_nulls: bool,
+    has_numeric_decimals: bool,
+}
+
+impl JsonConverter {
+    pub(crate) fn schemaless() -> Self {
+        Self::default()
+    }
+
+    fn read_schema(&self, text: Text<'_>) -> Result<Option<Schema>, Error> {
+        let mut cache = self.read.lock();
+        if let Some(schema) = cache.get(text.as_str()) {
+            return Ok(schema.clone());
+        }
+        let schema = self.rules.optional_schema(text)?;
+        if cache.len() >= self.cache_size {
+            cache.clear();
+        }
+        cache.insert(text.as_str().to_owned(), schema.clone());
+        Ok(schema)
+    }
+
+    fn schema_text(&self, schema: &Schema) -> Result<Arc<str>, Error> {
+        self.written.get(schema, || {
+            let mut writer = Writer { out: String::new(), rules: self.rules };
+            writer.schema(Some(schema), None)?;
+            Ok(writer.out.into())
+        })
+    }
+}
+
+impl ConverterPlugin for JsonConverter {
+    fn config() -> ConfigDef {
+        let schemas = |setting: Setting, order, label| {
+            setting.importance(Importance::High).shown("Schemas", order, Width::Medium, label)
+        };
+        let output = |setting: Setting, order, label| {
+            setting.importance(Importance::Low).shown("Serialization", order, Width::Medium, label)
+        };
+        let enable =
+            Setting::boolean("schemas.enable").default("true").doc("Each record carries its schema.");
+        let cache = Setting::int("schemas.cache.size").default("1000").doc("Schemas that are kept parsed.");
+        let content =
+            Setting::string("schema.content").optional().doc("The schema by which a sink reads plain JSON.");
+        let decimals =
+            Setting::string("decimal.format").default("BASE64").doc("Writes decimals as BASE64 or NUMERIC.");
+        super::base_config()
+            .define(schemas(enable, 0, "Enable Schemas"))
+            .define(schemas(cache, 1, "Schema Cache Size"))
+            .define(schemas(content, 2, "Schema Content"))
+            .define(output(one_of_any_case(decimals, &["BASE64", "NUMERIC"]), 0, "Decimal Format"))
+            .define(output(null_replacement(), 1, "Replace null with default"))
+    }
+
+    fn new(config: &Config, _: bool) -> Result<Self, Error> {
+        let rules = Rules {
+            keeps_nulls: !config.get::<bool>("replace.null.with.default")?,
+            has_numeric_decimals: config.get::<String>("decimal.format")?.eq_ignore_ascii_case("numeric"),
+        };
+        let content = config.get::<Option<String>>("schema.content")?.unwrap_or_default();
+        let unparsed = "Failed to parse schema in converter config due to serialization error: ";
+        let content = Text::first(content.as_bytes()).map_err(|error| node::malformed(unparsed, error))?;
+        let (has_envelope, cache_size) = (config.get("schemas.enable")?, config.get("schemas.cache.size")?);
+        let fixed_schema = rules.optional_schema(content)?.filter(|_| has_envelope);
+        Ok(Self {
+            has_envelope,
+            rules,
+            fixed_schema,
+            written: SchemaCache::new(cache_size),
+            read: Mutex::default(),
+            cache_size,
+        })
+    }
+}
+
+impl Converter for JsonConverter {
+    fn encode(&self, _: &str, data: &SchemaAndValue) -> Result<Option<Vec<u8>>, Error> {
+        if data.schema.is_none() && data.value.is_null() {
+            return Ok(None);
+        }
+        let mut writer = Writer { out: String::with_capacity(256), rules: self.rules };
+        if self.has_envelope {
+            let schema = data.schema.as_ref().map(|schema| self.schema_text(schema)).transpose()?;
+            writer.out.extend(["{\"schema\":", schema.as_deref().unwrap_or("null"), ",\"payload\":"]);
+        }
+        writer.value(data.schema.as_ref(), &data.value)?;
+        writer.out.extend(self.has_envelope.then_some('}'));
+        Ok(Some(writer.out.into_bytes()))
+    }
+
+    fn decode(&self, _: &str, bytes: Option<&[u8]>) -> Result<SchemaAndValue, Error> {
+        let Some(bytes) = bytes else { return Ok(SchemaAndValue::null()) };
+        let mut node = Node::document(bytes)?;
+        let mut schema = self.fixed_schema.clone();
+        if self.has_envelope && schema.is_none() {
+            let (Some(text), Some(payload), 2) =
+                (node.member("schema"), node.member("payload"), node.members().len())
+            else {
+                return Err(Error::data(NO_ENVELOPE));
+            };
+            (schema, node) = (self.read_schema(text)?, payload.open()?);
+        }
+        Ok(SchemaAndValue { value: self.rules.value(schema.as_ref(), node)?, schema })
+    }
+}

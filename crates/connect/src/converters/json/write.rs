@@ -1,0 +1,218 @@
+//! From schemas and values to JSON, byte for byte as Kafka writes it: a key's bytes decide its partition.
+
+use std::fmt::{self, Write};
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+
+use super::Rules;
+use crate::Error;
+use crate::data::java_text::class_name;
+use crate::data::{DATE, DECIMAL, Decimal, Map, Schema, Struct, TIME, TIMESTAMP, Type, Value, numbers};
+
+pub(super) struct Writer {
+    pub(super) out: String,
+    pub(super) rules: Rules,
+}
+
+impl Writer {
+    /// Writes a schema; `field` is its name in the struct that holds it.
+    pub(super) fn schema(&mut self, schema: Option<&Schema>, field: Option<&str>) -> Result<(), Error> {
+        let Some(schema) = schema else { return self.null(None) };
+        self.out.push_str("{\"type\":");
+        self.schema_type(schema)?;
+        self.member("optional").plain(schema.is_optional());
+        if let Some(name) = schema.name() {
+            self.member("name").string(name);
+        }
+        if let Some(version) = schema.schema_version() {
+            self.member("version").plain(version);
+        }
+        if let Some(doc) = schema.documentation() {
+            self.member("doc").string(doc);
+        }
+        if !schema.parameters().is_empty() {
+            let pairs =
+                schema.parameters().iter().map(|(name, value)| (name.as_str().into(), value.as_str().into()));
+            self.member("parameters").map(None, &pairs.collect())?;
+        }
+        if let Some(default) = schema.default_value() {
+            self.member("default").value(Some(schema), default)?;
+        }
+        if let Some(field) = field {
+            self.member("field").string(field);
+        }
+        self.out.push('}');
+        Ok(())
+    }
+
+    fn schema_type(&mut self, schema: &Schema) -> Result<(), Error> {
+        self.string(match schema.kind() {
+            Type::Float32 => "float",
+            Type::Float64 => "double",
+            kind => kind.name(),
+        });
+        match schema.kind() {
+            Type::Array => self.member("items").schema(schema.value_schema(), None),
+            Type::Map => {
+                self.member("keys").schema(schema.key_schema(), None)?;
+                self.member("values").schema(schema.value_schema(), None)
+            }
+            Type::Struct => self.member("fields").list("[]", schema.fields(), |writer, field| {
+                writer.schema(Some(&field.schema), Some(&field.name))
+            }),
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn value(&mut self, schema: Option<&Schema>, value: &Value) -> Result<(), Error> {
+        if value.is_null() {
+            return self.null(schema);
+        }
+        if let Some(schema) = schema
+            && let Some(name @ (DATE | TIME | TIMESTAMP | DECIMAL)) = schema.name()
+        {
+            return self.logical(name, schema, value);
+        }
+        check_type(schema, value)?;
+        match value {
+            Value::String(text) => self.string(text),
+            Value::Bytes(bytes) => self.string(&BASE64_STANDARD.encode(bytes)),
+            Value::Array(items) => self.list("[]", items, |writer, item| {
+                writer.value(schema.and_then(Schema::value_schema), item)
+            })?,
+            Value::Map(map) => self.map(schema, map)?,
+            Value::Struct(value) => self.structure(schema, value)?,
+            _ if value.as_f64().is_some_and(|number| !number.is_finite()) => self.string(&value.to_string()),
+            _ => self.plain(value),
+        }
+        Ok(())
+    }
+
+    fn null(&mut self, schema: Option<&Schema>) -> Result<(), Error> {
+        if let Some(default) = schema.and_then(Schema::default_value)
+            && !self.rules.keeps_nulls
+            && !default.is_null()
+        {
+            return self.value(schema, default);
+        }
+        if schema.is_some_and(|schema| !schema.is_optional()) {
+            return Err(Error::data(
+                "Conversion error: null value for field that is required and has no default value",
+            ));
+        }
+        self.out.push_str("null");
+        Ok(())
+    }
+
+    fn logical(&mut self, name: &str, schema: &Schema, value: &Value) -> Result<(), Error> {
+        match (name, value, value.as_ms()) {
+            (DECIMAL, Value::Decimal(number), _) if self.rules.has_numeric_decimals => self.plain(number),
+            (DECIMAL, Value::Decimal(number), _) => self.string(&decimal_base64(schema, number)?),
+            (DATE | TIME | TIMESTAMP, _, Some(ms)) => self.plain(numbers::physical_time(name, ms)?),
+            _ => {
+                let expected = if name == DECIMAL { "BigDecimal" } else { "Date" };
+                let (name, class) = (name.rsplit('.').next().unwrap_or(name), class_name(value));
+                return Err(Error::data(format!(
+                    "Invalid type for {name}, expected {expected} but was class {class}"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    fn map(&mut self, schema: Option<&Schema>, map: &Map) -> Result<(), Error> {
+        let (keys, values) = (schema.and_then(Schema::key_schema), schema.and_then(Schema::value_schema));
+        let is_object = keys.map_or_else(
+            || map.iter().all(|(key, _)| key.as_str().is_some()),
+            |keys| keys.kind() == Type::String,
+        );
+        if !is_object {
+            return self.list("[]", map.iter(), |writer, (key, value)| {
+                writer.list("[]", [(keys, key), (values, value)], |writer, (schema, part)| {
+                    writer.value(schema, part)
+                })
+            });
+        }
+        self.list("{}", map.iter(), |writer, (key, value)| {
+            match key {
+                Value::Null if keys.is_some_and(Schema::is_optional) => writer.string("null"),
+                _ => writer.value(keys, key)?,
+            }
+            writer.out.push(':');
+            writer.value(values, value)
+        })
+    }
+
+    fn structure(&mut self, schema: Option<&Schema>, value: &Struct) -> Result<(), Error> {
+        let schema = schema
+            .filter(|schema| schema.describes(value))
+            .ok_or_else(|| Error::data("Mismatching schema."))?;
+        self.list("{}", schema.fields().iter().zip(value.values()), |writer, (field, value)| {
+            writer.string(&field.name);
+            writer.out.push(':');
+            writer.value(Some(&field.schema), value)
+        })
+    }
+
+    fn list<T>(
+        &mut self,
+        brackets: &str,
+        items: impl IntoIterator<Item = T>,
+        write: impl Fn(&mut Self, T) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        self.out.push_str(&brackets[..1]);
+        for (index, item) in items.into_iter().enumerate() {
+            self.out.extend((index > 0).then_some(','));
+            write(self, item)?;
+        }
+        self.out.push_str(&brackets[1..]);
+        Ok(())
+    }
+
+    fn member(&mut self, name: &str) -> &mut Self {
+        self.out.extend([",\"", name, "\":"]);
+        self
+    }
+
+    fn plain(&mut self, value: impl fmt::Display) {
+        write!(self.out, "{value}").expect("a string takes any text");
+    }
+
+    /// Characters beyond the Basic Multilingual Plane, whose first byte is 0xf0 or more, are escaped too.
+    fn string(&mut self, mut text: &str) {
+        self.out.push('"');
+        while let Some(at) = text.bytes().position(|byte| matches!(byte, ..0x20 | b'"' | b'\\' | 0xf0..)) {
+            let end = text.ceil_char_boundary(at + 1);
+            self.out.push_str(&text[..at]);
+            match "\"\\\n\r\t\x08\x0c".find(&text[at..end]) {
+                Some(index) => self.out.extend(["\\", &"\"\\nrtbf"[index..=index]]),
+                None => {
+                    text[at..end].encode_utf16().for_each(|unit| self.plain(format_args!("\\u{unit:04X}")))
+                }
+            }
+            text = &text[end..];
+        }
+        self.out.extend([text, "\""]);
+    }
+}
+
+fn check_type(schema: Option<&Schema>, value: &Value) -> Result<(), Error> {
+    let class = class_name(value);
+    Err(Error::data(match (schema.map(Schema::kind), value.kind()) {
+        (None, Some(_)) => return Ok(()),
+        (Some(wanted), Some(found)) if wanted == found => return Ok(()),
+        (None, None) => format!("Java class class {class} does not have corresponding schema type."),
+        (Some(Type::Bytes), _) => format!("Invalid type for bytes type: class {class}"),
+        (Some(wanted), _) => format!("Invalid type for {wanted}: class {class}"),
+    }))
+}
+
+fn decimal_base64(schema: &Schema, number: &Decimal) -> Result<String, Error> {
+    let (wanted, found) = (super::read::scale(schema)?, number.scale());
+    if wanted != found {
+        return Err(Error::data(format!(
+            "Decimal value has mismatching scale for given Decimal schema. Schema has scale {wanted}, value has scale {found}."
+        )));
+    }
+    Ok(BASE64_STANDARD.encode(number.to_bytes()))
+}

@@ -1,0 +1,90 @@
+//! Values as plain JSON, without schemas: for offsets, and for systems that take documents.
+//!
+//! Bytes are written in Base64, dates and times in ISO 8601, decimals as numbers with all their digits.
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use serde::{Serialize, Serializer};
+use serde_json::Value as Json;
+use serde_json::value::RawValue;
+
+use super::{Value, civil_from_ms};
+use crate::Error;
+
+/// Returns the value as JSON text.
+pub fn to_string(value: &Value) -> String {
+    serde_json::to_string(value).expect("all keys are written as strings")
+}
+
+/// Returns the value as JSON text in UTF-8.
+pub fn to_vec(value: &Value) -> Vec<u8> {
+    to_string(value).into_bytes()
+}
+
+/// Returns the value as a JSON tree; null if it holds a decimal beyond the range of a double.
+pub fn to_json(value: &Value) -> Json {
+    serde_json::to_value(value).unwrap_or_default()
+}
+
+/// Parses one JSON document.
+pub fn from_slice(bytes: &[u8]) -> Result<Value, Error> {
+    serde_json::from_slice(bytes)
+        .map(from_json)
+        .map_err(|error| Error::data(format!("invalid JSON: {error}")))
+}
+
+/// Converts a JSON tree: objects become maps, numbers become integers or floats of 64 bits.
+pub fn from_json(json: Json) -> Value {
+    match json {
+        Json::Null => Value::Null,
+        Json::Bool(truth) => truth.into(),
+        Json::Number(number) => number.as_i64().map_or_else(|| number.as_f64().into(), Value::Int64),
+        Json::String(text) => text.into(),
+        Json::Array(items) => Value::Array(items.into_iter().map(from_json).collect()),
+        Json::Object(members) => {
+            Value::Map(members.into_iter().map(|(key, value)| (key.into(), from_json(value))).collect())
+        }
+    }
+}
+
+/// Returns the JSON text, but without quotes and escapes if that is a string.
+pub fn to_unquoted(value: &Value) -> String {
+    let date = |ms| {
+        let at = civil_from_ms(ms);
+        format!("{:04}-{:02}-{:02}", at.year, at.month, at.day)
+    };
+    let time = |ms| {
+        let at = civil_from_ms(ms);
+        format!("{:02}:{:02}:{:02}.{:03}", at.hour, at.minute, at.second, at.ms)
+    };
+    match value {
+        Value::String(text) => text.clone(),
+        Value::Bytes(bytes) => BASE64_STANDARD.encode(bytes),
+        Value::Date(ms) => date(*ms),
+        Value::Time(ms) => time(*ms),
+        Value::Timestamp(ms) => format!("{}T{}Z", date(*ms), time(*ms)),
+        _ if value.as_f64().is_some_and(|number| !number.is_finite()) => value.to_string(),
+        _ => to_string(value),
+    }
+}
+
+impl Serialize for Value {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        match self {
+            Self::Null => out.serialize_unit(),
+            Self::Boolean(truth) => truth.serialize(out),
+            Self::Int8(_) | Self::Int16(_) | Self::Int32(_) | Self::Int64(_) => self.as_i64().serialize(out),
+            Self::Float32(number) if number.is_finite() => number.serialize(out),
+            Self::Float64(number) if number.is_finite() => number.serialize(out),
+            Self::String(text) => text.serialize(out),
+            Self::Array(items) => items.serialize(out),
+            Self::Map(map) => out.collect_map(map.iter().map(|(key, value)| (to_unquoted(key), value))),
+            Self::Struct(value) => {
+                out.collect_map(value.schema().fields().iter().map(|field| &field.name).zip(value.values()))
+            }
+            Self::Decimal(number) => RawValue::from_string(number.to_plain_string())
+                .map_err(serde::ser::Error::custom)?
+                .serialize(out),
+            _ => to_unquoted(self).serialize(out),
+        }
+    }
+}

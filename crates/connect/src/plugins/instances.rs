@@ -1,0 +1,34 @@
+//! Creates converters, transforms and predicates from their settings.
+
+use std::sync::Arc;
+
+use super::{Plugin, PluginKind};
+use crate::config::{Config, Settings};
+use crate::{Converter, Error, Predicate, Transform};
+
+impl Plugin {
+    /// Creates a converter for keys or for values. Fails if a setting is wrong or the plug-in is no converter.
+    pub fn new_converter(&self, mut settings: Settings, is_key: bool) -> Result<Arc<dyn Converter>, Error> {
+        let PluginKind::Converter(new) = self.kind() else { return Err(self.is_no("converter")) };
+        settings
+            .entry("converter.type".to_owned())
+            .or_insert_with(|| if is_key { "key" } else { "value" }.to_owned());
+        new(&Config::new(self.config(), settings)?, is_key)
+    }
+
+    /// Creates a transform. Fails if a setting is wrong or the plug-in is no transform.
+    pub fn new_transform(&self, settings: Settings) -> Result<Arc<dyn Transform>, Error> {
+        let PluginKind::Transform(new) = self.kind() else { return Err(self.is_no("transformation")) };
+        new(&Config::new(self.config(), settings)?)
+    }
+
+    /// Creates a predicate. Fails if a setting is wrong or the plug-in is no predicate.
+    pub fn new_predicate(&self, settings: Settings) -> Result<Arc<dyn Predicate>, Error> {
+        let PluginKind::Predicate(new) = self.kind() else { return Err(self.is_no("predicate")) };
+        new(&Config::new(self.config(), settings)?)
+    }
+
+    fn is_no(&self, wanted: &str) -> Error {
+        Error::config(format!("{} is a {}, not a {wanted}", self.class(), self.type_name()))
+    }
+}

@@ -1,0 +1,136 @@
+//! Transforms of names: `ReplaceField` filters and renames fields, `SetSchemaMetadata` renames the schema.
+
+use std::collections::BTreeMap;
+
+use super::checks::{colon_parts, items, names, null_replacement};
+use super::fields::{Nulls, fields_of, into_map, into_struct, key_name, rebuild_schema};
+use super::{PartTransform, Rest};
+use crate::Error;
+use crate::config::{Config, ConfigDef, Importance, Setting};
+use crate::data::{Field, Map, SchemaAndValue, SchemaCache, Value};
+
+pub(super) struct ReplaceField {
+    excluded: Vec<String>,
+    included: Vec<String>,
+    renames: BTreeMap<String, String>,
+    nulls: Nulls,
+    schemas: SchemaCache,
+}
+
+impl PartTransform for ReplaceField {
+    fn config() -> ConfigDef {
+        ConfigDef::new()
+            .define(names("exclude").default("").doc("Fields to drop, even if they are included."))
+            .define(names("include").default("").doc("Fields to keep; all if the list is empty."))
+            .define(
+                Setting::list("renames")
+                    .default("")
+                    .check(|list| renames(list).map(drop))
+                    .doc("Pairs such as old:new."),
+            )
+            .define(null_replacement())
+    }
+
+    fn new(config: &Config) -> Result<Self, Error> {
+        Ok(Self {
+            excluded: config.get("exclude")?,
+            included: config.get("include")?,
+            renames: renames(&config.get::<String>("renames")?).map_err(Error::config)?,
+            nulls: Nulls::new(config)?,
+            schemas: SchemaCache::default(),
+        })
+    }
+
+    fn apply(&self, part: SchemaAndValue, _: Rest<'_>) -> Result<SchemaAndValue, Error> {
+        const PURPOSE: &str = "field replacement";
+        if part.value.is_null() {
+            return Ok(part);
+        }
+        if part.schema.is_none() {
+            let old = into_map(part.value, PURPOSE)?;
+            let (capacity, mut pairs) = (old.len(), Vec::new());
+            for (key, value) in old {
+                pairs.extend(self.new_name(key_name(&key)?).map(|name| (name.into(), value)));
+            }
+            return Ok(SchemaAndValue::schemaless(Map::merged(pairs).in_hash_order(capacity)));
+        }
+        let old = into_struct(part.value, PURPOSE)?;
+        let rename = |Field { name, schema }| {
+            Ok(self.new_name(&name).map(|name| Field { name: name.to_owned(), schema }))
+        };
+        let schema = self.schemas.get(old.schema(), || rebuild_schema(old.schema(), rename))?;
+        Ok(self
+            .nulls
+            .rebuild(old, &schema, |field, value| Ok(self.new_name(&field.name).map(|_| value)))?
+            .into())
+    }
+}
+
+impl ReplaceField {
+    /// `None` if the field is dropped.
+    fn new_name<'n>(&'n self, name: &'n str) -> Option<&'n str> {
+        let is_in = |list: &[String]| list.iter().any(|listed| listed == name);
+        let stays = !is_in(&self.excluded) && (self.included.is_empty() || is_in(&self.included));
+        stays.then(|| self.renames.get(name).map_or(name, String::as_str))
+    }
+}
+
+fn renames(list: &str) -> Result<BTreeMap<String, String>, String> {
+    let pair = |item| match colon_parts(item)[..] {
+        [old, new] => Ok((old.to_owned(), new.to_owned())),
+        _ => Err(format!("Invalid rename mapping: {item}")),
+    };
+    items(list).map(pair).collect()
+}
+
+pub(super) struct SetSchemaMetadata {
+    name: Option<String>,
+    version: Option<i32>,
+    nulls: Nulls,
+    schemas: SchemaCache,
+}
+
+impl PartTransform for SetSchemaMetadata {
+    fn config() -> ConfigDef {
+        ConfigDef::new()
+            .define(
+                Setting::string("schema.name").optional().importance(Importance::High).doc("The new name."),
+            )
+            .define(
+                Setting::int("schema.version")
+                    .optional()
+                    .importance(Importance::High)
+                    .doc("The new version."),
+            )
+            .define(null_replacement())
+    }
+
+    fn new(config: &Config) -> Result<Self, Error> {
+        match (config.get("schema.name")?, config.get("schema.version")?) {
+            (None, None) => Err(Error::config("Neither schema name nor version configured")),
+            (name, version) => {
+                Ok(Self { name, version, nulls: Nulls::new(config)?, schemas: SchemaCache::default() })
+            }
+        }
+    }
+
+    fn apply(&self, part: SchemaAndValue, _: Rest<'_>) -> Result<SchemaAndValue, Error> {
+        let old = match &part.schema {
+            Some(old) => old,
+            None if part.value.is_null() => return Ok(part),
+            None => return Err(Error::data("Schema required for [updating schema metadata]")),
+        };
+        let schema = self.schemas.get(old, || {
+            fields_of(old)?;
+            let mut new = old.clone();
+            if let Some(name) = &self.name {
+                new = new.named(name);
+            }
+            Ok(if let Some(version) = self.version { new.version(version) } else { new })
+        })?;
+        match part.value {
+            Value::Struct(old) => Ok(self.nulls.rebuild(old, &schema, |_, value| Ok(Some(value)))?.into()),
+            other => Ok(SchemaAndValue::new(schema, other)),
+        }
+    }
+}
