@@ -32,6 +32,11 @@ pub trait Disk: Send + Sync + fmt::Debug {
     /// Makes a folder and those above it that are missing; no error when it is there.
     fn create_dir(&self, dir: &Path) -> io::Result<()>;
 
+    /// Closes a folder to all users but its owner. Does nothing on disks without users.
+    fn make_private(&self, _dir: &Path) -> io::Result<()> {
+        Ok(())
+    }
+
     /// Removes a file.
     fn remove(&self, path: &Path) -> io::Result<()>;
 
