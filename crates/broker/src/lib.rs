@@ -24,7 +24,7 @@ pub use security::SecurityError;
 pub use security::listener_security::{KeysError, ListenerSecurityError};
 pub use server::format::{
     FormatError, FormatOptions, FormattedDirectory, InitialController, InitialControllers,
-    NoInitialController, format,
+    NoInitialController, format, format_with_users,
 };
 pub use server::registration::RegistrationError;
 pub use server::storage::DirectoryError;

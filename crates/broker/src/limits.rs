@@ -96,9 +96,17 @@ pub(crate) const SNAPSHOT_BYTES_MAX: u64 = 2 * 1024 * 1024 * 1024;
 /// they notice by themselves.
 pub(crate) const RESIGNATION_MS_MAX: u64 = 200;
 
-/// Users and client ids whose use of quotas is remembered. At the bound those are forgotten that have used nothing for as long as is
-/// measured.
-pub(crate) const QUOTA_USERS_MAX: usize = 10_000;
+/// Users, client ids or addresses whose use of one quota is counted separately. Beyond the bound new ones share one account.
+pub(crate) const QUOTA_ACCOUNTS_MAX: usize = 100_000;
+
+/// Connections that are held open for a moment because their address connects too often. Beyond the bound they are closed at once.
+pub(crate) const THROTTLED_CONNECTIONS_MAX: usize = 128;
+
+/// Refusals written to the audit log in a second. Further ones are counted, and their number is written with the next line.
+pub(crate) const AUDIT_LINES_PER_SECOND_MAX: u64 = 200;
+
+/// Characters of a name in the audit log. A longer one is cut.
+pub(crate) const AUDIT_NAME_CHARS_MAX: usize = 256;
 
 /// Images of the metadata that wait to be published. Beyond the bound those in between are left out, and the node goes on with the last.
 pub(crate) const PUBLICATIONS_WAITING_MAX: usize = 64;

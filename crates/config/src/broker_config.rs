@@ -108,6 +108,7 @@ snapshot! {
         log_flush_start_offset_checkpoint_interval_ms: i32 = "log.flush.start.offset.checkpoint.interval.ms",
         log_initial_task_delay_ms: i64 = "log.initial.task.delay.ms",
         log_retention_check_interval_ms: i64 = "log.retention.check.interval.ms",
+        max_connection_creation_rate: i32 = "max.connection.creation.rate",
         max_connections: i32 = "max.connections",
         max_connections_per_ip: i32 = "max.connections.per.ip",
         max_connections_per_ip_overrides: HostCounts = "max.connections.per.ip.overrides",

@@ -40,7 +40,7 @@ impl Controller {
         let mut records = Vec::new();
         let mut results = Vec::new();
         for creation in &request.creations {
-            let result = check(creation);
+            let result = check(creation).and_then(|()| self.check_room(creation, records.len()));
             let (error_code, error_message) = error_fields_or_empty(&result);
             results.push(AclCreationResult { error_code, error_message });
             let entry = entry(creation);
@@ -50,6 +50,18 @@ impl Controller {
             }
         }
         Decision::new(records, CreateAclsResponse { results, ..Default::default() })
+    }
+
+    /// Checks that the metadata log can hold an entry, after so many others of the same request.
+    fn check_room(&self, creation: &AclCreation<'_>, created: usize) -> Result<(), Refusal> {
+        if creation.host.contains('/') && !self.image.metadata_version().supports_cidr_acls() {
+            let message = "a range of addresses as host needs metadata.version 4.4 or later";
+            return Err(Refusal::new(ErrorCode::UNSUPPORTED_VERSION, message));
+        }
+        if created >= RECORDS_PER_DECISION_MAX {
+            return Err(invalid(format!("a request creates at most {RECORDS_PER_DECISION_MAX} ACLs")));
+        }
+        Ok(())
     }
 
     /// Deletes the entries that each filter means.

@@ -10,6 +10,7 @@ use klamm_protocol::messages::create_partitions_response::CreatePartitionsTopicR
 use klamm_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 
 use crate::RECORDS_PER_DECISION_MAX;
+use crate::mutation_quota::{MutationQuota, charge};
 use crate::refusal::{Refusal, error_fields};
 use crate::repeated::first_of_each;
 use crate::state::{Controller, Decision, Step};
@@ -20,6 +21,7 @@ impl Controller {
         &self,
         step: &mut Step<'_>,
         request: &CreatePartitionsRequest<'_>,
+        quota: MutationQuota<'_>,
     ) -> Decision<CreatePartitionsResponse<'static>> {
         let mut records: Vec<MetadataRecord<'static>> = Vec::new();
         let mut response = CreatePartitionsResponse::default();
@@ -28,7 +30,7 @@ impl Controller {
                 let message = format!("topic '{}' is there twice in one request", wanted.name);
                 Err(Refusal::new(ErrorCode::INVALID_REQUEST, message))
             } else {
-                self.grow_topic(step, wanted, RECORDS_PER_DECISION_MAX - records.len())
+                self.grow_topic(step, wanted, RECORDS_PER_DECISION_MAX - records.len(), quota)
             };
             let (error_code, error_message) = error_fields(&result);
             records.extend(result.unwrap_or_default());
@@ -46,6 +48,7 @@ impl Controller {
         step: &mut Step<'_>,
         wanted: &CreatePartitionsTopic<'_>,
         partitions_max: usize,
+        quota: MutationQuota<'_>,
     ) -> Result<Vec<MetadataRecord<'static>>, Refusal> {
         let topic = self.topic(&wanted.name)?;
         let present = topic.partition_count();
@@ -64,6 +67,7 @@ impl Controller {
             Some(assignments) => self.assigned_growth(topic, additional, assignments, replicas)?,
             None => self.place_partitions(step, additional, replicas)?,
         };
+        charge(quota, additional)?;
         Ok(self.partition_records(topic.id, present as i32, &partitions).collect())
     }
 

@@ -12,6 +12,7 @@ use klamm_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicR
 use klamm_protocol::{ErrorCode, Uuid};
 
 use crate::RECORDS_PER_DECISION_MAX;
+use crate::mutation_quota::{MutationQuota, charge};
 use crate::placement::{PlacementError, UsableBroker, place};
 use crate::refusal::{Refusal, error_fields};
 use crate::repeated::first_of_each;
@@ -33,6 +34,7 @@ impl Controller {
         step: &mut Step<'_>,
         request: &CreateTopicsRequest<'_>,
         may_describe: &dyn Fn(&str) -> bool,
+        quota: MutationQuota<'_>,
     ) -> Decision<CreateTopicsResponse<'static>> {
         let mut records = Vec::new();
         let mut response = CreateTopicsResponse::default();
@@ -51,7 +53,7 @@ impl Controller {
                 let message = format!("one request creates at most {RECORDS_PER_DECISION_MAX} partitions");
                 Err(Refusal::new(ErrorCode::POLICY_VIOLATION, message))
             } else {
-                self.create_topic(step, wanted, &taken, may_describe)
+                self.create_topic(step, wanted, &taken, may_describe, quota)
             };
             response.topics.push(match result {
                 Ok((topic_records, result)) => {
@@ -76,6 +78,7 @@ impl Controller {
         wanted: &CreatableTopic<'_>,
         taken: &TakenNames,
         may_describe: &dyn Fn(&str) -> bool,
+        quota: MutationQuota<'_>,
     ) -> Result<(Records, CreatableTopicResult<'static>), Refusal> {
         self.check_name(&wanted.name, taken)?;
         let overrides = overrides(wanted)?;
@@ -84,6 +87,7 @@ impl Controller {
         let mut config_records = self.config_records(&resource, changes, true)?;
         config_records.extend(self.clear_elr_records(&config_records));
         let partitions = self.initial_partitions(step, wanted)?;
+        charge(quota, partitions.len())?;
         let topic_id = self.unused_topic_id(step);
         let result = self.created(wanted, topic_id, &partitions, &overrides, may_describe(&wanted.name));
         let topic = TopicRecord { name: wanted.name.to_string().into(), topic_id };

@@ -7,6 +7,7 @@ use klamm_protocol::messages::delete_topics_response::DeletableTopicResult;
 use klamm_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, RemoveTopicRecord};
 use klamm_protocol::{ErrorCode, Uuid};
 
+use crate::mutation_quota::{MutationQuota, charge};
 use crate::refusal::{Refusal, error_fields};
 use crate::repeated::first_of_each;
 use crate::state::{Controller, Decision};
@@ -23,6 +24,7 @@ impl Controller {
     pub fn delete_topics(
         &self,
         request: &DeleteTopicsRequest<'_>,
+        quota: MutationQuota<'_>,
     ) -> Decision<DeleteTopicsResponse<'static>> {
         let namings = namings(request);
         let found = first_of_each(&namings, |naming| naming).into_iter();
@@ -38,8 +40,11 @@ impl Controller {
         for (naming, topic) in found {
             responses.push(match topic {
                 Ok(topic) if !in_both_ways.contains(&topic.id) => {
-                    records.push(MetadataRecord::RemoveTopic(RemoveTopicRecord { topic_id: topic.id }));
-                    result(Some(&topic.name), topic.id, Ok(()))
+                    let charged = charge(quota, topic.partition_count());
+                    if charged.is_ok() {
+                        records.push(MetadataRecord::RemoveTopic(RemoveTopicRecord { topic_id: topic.id }));
+                    }
+                    result(Some(&topic.name), topic.id, charged)
                 }
                 // The entry of the name answers for both.
                 Ok(_) if naming.name.is_none() => continue,

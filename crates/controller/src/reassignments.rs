@@ -31,7 +31,8 @@ impl Controller {
         let mut records = Vec::new();
         let mut response = AlterPartitionReassignmentsResponse {
             allow_replication_factor_change: may_change_factor,
-            error_message: None,
+            // Kafka answers an empty request with an empty message.
+            error_message: request.topics.is_empty().then(|| "".into()),
             ..Default::default()
         };
         // Each is decided by what is there now: the second change of a partition would not go with the first.

@@ -18,9 +18,9 @@ impl Refusal {
         Self { code, message: message.into() }
     }
 
-    /// The message as a response carries it.
+    /// The message as a response carries it; `None` if it is empty.
     pub(crate) fn text(&self) -> Option<Cow<'static, str>> {
-        Some(Cow::Owned(self.message.clone()))
+        (!self.message.is_empty()).then(|| Cow::Owned(self.message.clone()))
     }
 }
 

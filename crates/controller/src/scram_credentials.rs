@@ -40,6 +40,10 @@ impl Controller {
         let mut alter = |user, change: &dyn Fn() -> Result<MetadataRecord<'static>, Refusal>| {
             // The first error stays; a second change spoils the first.
             let change = match users.get(user) {
+                None if !self.image.metadata_version().supports_scram() => Err(Refusal::new(
+                    ErrorCode::UNSUPPORTED_VERSION,
+                    "SCRAM needs metadata.version 3.5 or later",
+                )),
                 None => change(),
                 Some(Err(_)) => return,
                 Some(Ok(_)) => Err(twice()),
@@ -54,7 +58,6 @@ impl Controller {
         }
         let results = users.iter().map(|(user, change)| {
             let (error_code, error_message) = error_fields(change);
-            let error_message = error_message.filter(|message| !message.is_empty());
             AlterUserScramCredentialsResult { user: user.to_string().into(), error_code, error_message }
         });
         let response = AlterUserScramCredentialsResponse { results: results.collect(), ..Default::default() };

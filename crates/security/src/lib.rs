@@ -12,12 +12,14 @@
 
 pub mod acl;
 pub mod delegation_token;
+mod initial_user;
 pub mod jaas;
 mod principal;
 pub mod quota;
 pub mod sasl;
 pub mod ssl_principal;
 
+pub use initial_user::{InitialUser, InvalidUser};
 pub use principal::{InvalidPrincipal, Principal};
 
 /// Whether two secrets are equal. How long this takes says nothing of where they differ.

@@ -201,6 +201,7 @@ impl Connection {
     /// Looks whether a quota keeps the connection from being read, and has the task woken when it no longer does.
     fn poll_muted(&mut self, cx: &mut Context<'_>) {
         if let Some(until) = self.peer.muted_until.lock().take() {
+            let until = self.muted.as_ref().map_or(until, |wait| wait.deadline().max(until));
             self.muted = Some(Box::pin(tokio::time::sleep_until(until)));
         }
         if self.muted.as_mut().is_some_and(|wait| wait.as_mut().poll(cx).is_ready()) {

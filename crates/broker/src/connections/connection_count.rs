@@ -47,6 +47,11 @@ impl ConnectionCount {
         self.refused.load(Ordering::Relaxed)
     }
 
+    /// Counts a connection that is closed without being served.
+    pub(crate) fn count_refused(&self) {
+        self.refused.fetch_add(1, Ordering::Relaxed);
+    }
+
     /// Has those who wait for a place look whether there are more now.
     pub(crate) fn look_again(&self) {
         self.freed.notify_waiters();
@@ -74,7 +79,7 @@ impl ConnectionCount {
         let mut per_ip = self.per_ip.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
         let count = per_ip.entry(ip).or_default();
         if *count >= max_per_ip {
-            self.refused.fetch_add(1, Ordering::Relaxed);
+            self.count_refused();
             return Err(Refused(*count));
         }
         *count += 1;

@@ -14,11 +14,12 @@ use crate::broker::Broker;
 use crate::connections::forwarding;
 use crate::connections::peer::ListenerRole;
 use crate::connections::peer::Peer;
+use crate::connections::refusals::{self, Refusal};
 use crate::connections::request::{Fault, HandlerResult, Outcome, RequestContext};
 use crate::handlers;
-use crate::security::access::{self, Denial};
+use crate::security::access;
 use crate::security::authentication::{self, Admission};
-use crate::security::client_quotas;
+use crate::security::request_quota;
 
 /// A handler of one API.
 type Handler = fn(&RequestContext<'_>, Reader<'_>) -> HandlerResult;
@@ -30,9 +31,6 @@ enum On {
     Controller,
     Both,
 }
-
-/// Answers a request with nothing but an error.
-type Refusal = fn(&RequestContext<'_>, Reader<'_>, ErrorCode) -> HandlerResult;
 
 struct Served {
     api: ApiKey,
@@ -104,18 +102,21 @@ const SERVED: &[Served] = &[
         handlers::create_partitions::handle,
         handlers::create_partitions::refuse,
     ),
-    by_controller(
+    prepared(
         ApiKey::CreateDelegationToken,
+        handlers::delegation_tokens::prepare_creation,
         handlers::delegation_tokens::create,
         handlers::delegation_tokens::refuse_creation,
     ),
-    by_controller(
+    prepared(
         ApiKey::RenewDelegationToken,
+        handlers::delegation_tokens::prepare_renewal,
         handlers::delegation_tokens::renew,
         handlers::delegation_tokens::refuse_renewal,
     ),
-    by_controller(
+    prepared(
         ApiKey::ExpireDelegationToken,
+        handlers::delegation_tokens::prepare_expiry,
         handlers::delegation_tokens::expire,
         handlers::delegation_tokens::refuse_expiry,
     ),
@@ -241,20 +242,25 @@ pub(crate) fn handle(
     broker.metrics().received(api, header.request_api_version);
     if let Admission::Refused(error_code) = peer.session.admit(api)? {
         let context = RequestContext::new(broker, peer, &header, api, 0, received_at);
-        let refused = access::refuse(&context, error_code).unwrap_or(Err(Fault::NotAuthenticated(api)))?;
-        return Ok(match refused {
+        let refuse = entry.denial().ok_or(Fault::NotAuthenticated(api))?;
+        return Ok(match refuse(&context, reader, error_code)? {
             Outcome::Respond(response) => Outcome::Last(response),
             other => other,
         });
     }
-    if entry.refusal.is_some() && is_served(broker, api, header.request_api_version) {
-        if let Some(prepare) = entry.preparation {
-            let now_ms = broker.environment().clock.now_ms();
-            return prepare(&RequestContext::new(broker, peer, &header, api, now_ms, received_at), reader);
-        }
-        return Ok(Outcome::Exclusive(forwarding::forward(broker, peer, frame, received_at)));
+    let (version, now_ms) = (header.request_api_version, broker.environment().clock.now_ms());
+    if api == ApiKey::ApiVersions && !is_served(broker, api, version) {
+        let header = RequestHeader { request_api_version: 0, ..header };
+        let context = RequestContext::new(broker, peer, &header, api, now_ms, received_at);
+        return handlers::api_versions::handle_unknown_version(&context);
     }
-    serve(broker, peer, (entry, header), reader, received_at)
+    check_version(broker, api, version)?;
+    let context = RequestContext::new(broker, peer, &header, api, now_ms, received_at);
+    request_quota::metered(&context, || match (entry.preparation, entry.refusal) {
+        (Some(prepare), _) => prepare(&context, reader),
+        (None, Some(_)) => Ok(Outcome::Exclusive(forwarding::forward(broker, peer, frame, received_at))),
+        (None, None) => serve(&context, entry, reader),
+    })
 }
 
 /// Carries out a request here, whoever should.
@@ -270,7 +276,9 @@ pub(crate) fn run(
     let mut reader = Reader::new(frame);
     let (api, header) = header::decode_request(&mut reader).map_err(Fault::Header)?;
     let entry = find(api, peer.role).ok_or(Fault::NotServed(api))?;
-    serve(broker, peer, (entry, header), reader, received_at)
+    check_version(broker, api, header.request_api_version)?;
+    let now_ms = broker.environment().clock.now_ms();
+    serve(&RequestContext::new(broker, peer, &header, api, now_ms, received_at), entry, reader)
 }
 
 /// Answers a request that only the active controller carries out with an error.
@@ -291,41 +299,16 @@ pub(crate) fn refuse(
     refusal(&RequestContext::new(broker, peer, &header, api, now_ms, received_at), reader, error_code)
 }
 
-fn serve(
-    broker: &Arc<Broker>,
-    peer: &Arc<Peer>,
-    (entry, header): (&Served, RequestHeader<'_>),
-    body: Reader<'_>,
-    received_at: Instant,
-) -> HandlerResult {
-    let (api, version) = (entry.api, header.request_api_version);
-    let now_ms = broker.environment().clock.now_ms();
-    if is_served(broker, api, version) {
-        let context = RequestContext::new(broker, peer, &header, api, now_ms, received_at);
-        if let Some(denial) = access::check(&context, &body)? {
-            return deny(&context, entry, body, denial);
-        }
-        return client_quotas::timed(&context, || (entry.handler)(&context, body));
+/// Runs the handler, if the client may send the request at all.
+fn serve(context: &RequestContext<'_>, entry: &Served, body: Reader<'_>) -> HandlerResult {
+    match access::check(context, &body)? {
+        Ok(()) => (entry.handler)(context, body),
+        Err(error_code) => entry.denial().ok_or(Fault::NotAllowed(entry.api))?(context, body, error_code),
     }
-    if api != ApiKey::ApiVersions {
-        return Err(Fault::UnsupportedVersion { api, version });
-    }
-    let header = RequestHeader { request_api_version: 0, ..header };
-    let context = RequestContext::new(broker, peer, &header, api, now_ms, received_at);
-    handlers::api_versions::handle_unknown_version(&context)
 }
 
-/// Answers a client that may not send the request at all.
-fn deny(context: &RequestContext<'_>, entry: &Served, body: Reader<'_>, denial: Denial) -> HandlerResult {
-    let error_code = match denial {
-        Denial::Answer(outcome) => return Ok(outcome),
-        Denial::Error(error_code) => error_code,
-    };
-    match (access::refuse(context, error_code), entry.refusal) {
-        (Some(refused), _) => refused,
-        (None, Some(refuse)) => refuse(context, body, error_code),
-        (None, None) => Err(Fault::NotAllowed(entry.api)),
-    }
+fn check_version(broker: &Broker, api: ApiKey, version: i16) -> Result<(), Fault> {
+    if is_served(broker, api, version) { Ok(()) } else { Err(Fault::UnsupportedVersion { api, version }) }
 }
 
 fn find(api: ApiKey, role: ListenerRole) -> Option<&'static Served> {
@@ -351,6 +334,11 @@ pub(crate) fn advertised(role: ListenerRole, unstable: bool) -> impl Iterator<It
 }
 
 impl Served {
+    /// Returns how to answer a client that may not send the request.
+    fn denial(&self) -> Option<Refusal> {
+        refusals::of(self.api).or(self.refusal)
+    }
+
     fn is_on(&self, role: ListenerRole) -> bool {
         match role {
             ListenerRole::Broker => self.on != On::Controller,

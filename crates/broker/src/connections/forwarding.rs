@@ -19,6 +19,7 @@ use crate::connections::dispatch;
 use crate::connections::peer::ListenerRole;
 use crate::connections::peer::Peer;
 use crate::connections::request::{Fault, Outcome, RequestContext, Response};
+use crate::connections::throttle_time;
 use crate::controller::ActiveController;
 
 /// How long to wait before asking again when nothing new is heard of the active controller.
@@ -45,13 +46,17 @@ pub(crate) fn forward(
     let (broker, peer, frame) = (broker.clone(), peer.clone(), frame.to_vec());
     let forwarded = Forwarded { broker, peer, frame, received_at };
     Box::pin(async move {
-        match forwarded.peer.role {
+        let mut response = match forwarded.peer.role {
             ListenerRole::Broker => forwarded.carry_out_anywhere().await,
             ListenerRole::Controller => match forwarded.carry_out_here().await {
                 Err(Fault::NotController) => forwarded.refuse(ErrorCode::NOT_CONTROLLER),
                 answered => answered,
             },
-        }
+        }?;
+        // The controller counts mutations, but the client's connection is here.
+        let wait_ms = throttle_time::raise(&mut response, forwarded.api()?.1, 0);
+        forwarded.peer.mute(wait_ms.unwrap_or(0).into());
+        Ok(response)
     })
 }
 

@@ -15,6 +15,7 @@ use crate::connections::peer::{ListenerRole, Peer};
 use crate::environment::{Environment, Place};
 use crate::limits::ACCEPT_RETRY_MS;
 use crate::security::authentication::Session;
+use crate::security::connection_rates::Pacer;
 use crate::worker_threads::worker_pool;
 
 /// A connection's place in the count, given back when dropped.
@@ -43,9 +44,11 @@ pub(crate) async fn accept_all(
     is_limited: bool,
 ) {
     let mut next_worker = 0;
+    let mut pacer = Pacer::new(&name, is_limited);
     loop {
         match listener.accept().await {
             Ok(accepted) => {
+                let Some(accepted) = pacer.admit(&broker, accepted).await else { continue };
                 if is_limited {
                     let max = || broker.config().max_connections.max(0) as usize;
                     broker.connections().place(max).await;

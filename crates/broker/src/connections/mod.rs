@@ -6,4 +6,6 @@ pub(crate) mod dispatch;
 pub(crate) mod forwarding;
 pub(crate) mod listener;
 pub(crate) mod peer;
+mod refusals;
 pub(crate) mod request;
+pub(crate) mod throttle_time;

@@ -1,5 +1,6 @@
 //! One request on its way through the broker: what a handler is given, and what it gives back.
 
+use std::cell::Cell;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -29,6 +30,8 @@ pub(crate) struct RequestContext<'c> {
     pub(crate) version: i16,
     /// Milliseconds since 1970 at which the request's handling began.
     pub(crate) now_ms: i64,
+    /// Set by handlers whose request does not count against `request_percentage`.
+    pub(crate) is_exempt: Cell<bool>,
     responder: Responder,
 }
 
@@ -141,7 +144,7 @@ impl<'c> RequestContext<'c> {
         let version = header.request_api_version;
         let responder = Responder { api, version, correlation_id: header.correlation_id, received_at };
         let client_id = header.client_id.as_deref().unwrap_or_default();
-        Self { broker, peer, client_id, version, now_ms, responder }
+        Self::resume(broker, peer, client_id, responder, now_ms)
     }
 
     /// The request again, when its frame is gone.
@@ -152,7 +155,15 @@ impl<'c> RequestContext<'c> {
         responder: Responder,
         now_ms: i64,
     ) -> Self {
-        Self { broker, peer, client_id, version: responder.version, now_ms, responder }
+        Self {
+            broker,
+            peer,
+            client_id,
+            version: responder.version,
+            now_ms,
+            is_exempt: Cell::new(false),
+            responder,
+        }
     }
 
     /// Reads the request's body. Bytes after it are ignored, as Kafka does.

@@ -110,7 +110,7 @@ impl ControllerRequest for CreateTopicsRequest<'static> {
         controller: &mut Controller,
         step: &mut Step<'_>,
     ) -> Decision<CreateTopicsResponse<'static>> {
-        controller.create_topics(step, self, &|_| true)
+        controller.create_topics(step, self, &|_| true, &mut |_| true)
     }
 
     fn error_code(response: &CreateTopicsResponse<'_>) -> ErrorCode {

@@ -424,12 +424,20 @@ pub(crate) fn format(disk: &dyn Disk, log_dir: &Path, snapshot: &[u8]) -> Result
     let dir = log_dir.join(FOLDER);
     let error = |source| MetadataLogError::File { path: dir.clone(), source };
     disk.create_dir(&dir).map_err(error)?;
+    make_private(disk, &dir);
     disk.sync_dir(log_dir).map_err(error)?;
     let path = dir.join(SnapshotId::BOOTSTRAP.to_string());
     if disk.open(&path, Access::Read).is_err() {
         disk::replace_file(disk, &path, snapshot, true).map_err(error)?;
     }
     Ok(())
+}
+
+/// Closes the metadata log's folder to other users: it holds SCRAM credentials and the passwords of settings.
+pub(crate) fn make_private(disk: &dyn Disk, dir: &Path) {
+    if let Err(error) = disk.make_private(dir) {
+        tracing::warn!("{} holds credentials, and cannot be closed to other users: {error}", dir.display());
+    }
 }
 
 #[cfg(test)]

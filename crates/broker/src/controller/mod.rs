@@ -33,7 +33,9 @@ pub use driver::DriverError;
 pub(crate) use driver::{Driver, DriverParts, Publisher};
 pub(crate) use idleness::Idleness;
 pub use metadata_log::MetadataLogError;
-pub(crate) use metadata_log::{KAFKA_BOOTSTRAP_FILE, MetadataLog, SnapshotFile, format, metadata_name};
+pub(crate) use metadata_log::{
+    KAFKA_BOOTSTRAP_FILE, MetadataLog, SnapshotFile, format, make_private, metadata_name,
+};
 pub(crate) use outbound::{OutboundConfig, bootstrap_ids};
 pub(crate) use periodic_elections::PeriodicElections;
 pub(crate) use replica_request::{ReplicaRequest, Told};

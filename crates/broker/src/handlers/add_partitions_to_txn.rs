@@ -10,10 +10,13 @@ use klamm_protocol::messages::add_partitions_to_txn_response::{
     AddPartitionsToTxnTopicResult,
 };
 use klamm_protocol::{ErrorCode, Reader};
+use klamm_security::acl::Operation;
 
 use super::transaction_reply::{self, known_error};
 use crate::connections::request::{Fault, HandlerResult, RequestContext};
+use crate::coordinators::internal_topics::is_internal;
 use crate::coordinators::transactions::{Reply, error_of, markers};
+use crate::security::authorization::Resource;
 
 /// From this version on the request is a broker's.
 const BROKERS_SINCE: i16 = 4;
@@ -78,18 +81,33 @@ fn partitions<'t>(
     transaction.topics.iter().flat_map(|topic| topic.partitions.iter().map(|index| (&*topic.name, *index)))
 }
 
-fn add(context: &RequestContext<'_>, transaction: &AddPartitionsToTxnTransaction<'_>) -> Answer {
+/// Returns an error for each partition if any may not be written or does not exist: all are added, or none.
+fn refuse(
+    context: &RequestContext<'_>,
+    transaction: &AddPartitionsToTxnTransaction<'_>,
+) -> Option<Vec<ErrorCode>> {
+    // A broker has checked the producer's rights before it asks.
+    let is_broker = context.version >= BROKERS_SINCE;
+    let id = Resource::TransactionalId(&transaction.transactional_id);
+    if !is_broker && let Err(error) = context.check(Operation::Write, id) {
+        return Some(vec![error; partitions(transaction).count()]);
+    }
     let image = context.broker.image();
-    let is_known = |(topic, index): (&str, i32)| {
-        image.topics.by_name(topic).is_some_and(|topic| topic.partition(index).is_some())
-    };
-    if !partitions(transaction).all(is_known) {
-        // One that does not exist keeps the others from being added.
-        let error = |partition| match is_known(partition) {
-            true => ErrorCode::OPERATION_NOT_ATTEMPTED,
-            false => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+    let may_write =
+        |topic: &str| !is_internal(topic) && context.authorize(Operation::Write, Resource::Topic(topic));
+    let error =
+        |(topic, index): (&str, i32)| match image.topics.by_name(topic).and_then(|it| it.partition(index)) {
+            _ if !is_broker && !may_write(topic) => ErrorCode::TOPIC_AUTHORIZATION_FAILED,
+            None => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+            Some(_) => ErrorCode::OPERATION_NOT_ATTEMPTED,
         };
-        return Answer::Known(partitions(transaction).map(error).collect());
+    let errors: Vec<_> = partitions(transaction).map(error).collect();
+    errors.iter().any(|error| *error != ErrorCode::OPERATION_NOT_ATTEMPTED).then_some(errors)
+}
+
+fn add(context: &RequestContext<'_>, transaction: &AddPartitionsToTxnTransaction<'_>) -> Answer {
+    if let Some(errors) = refuse(context, transaction) {
+        return Answer::Known(errors);
     }
     let id = &transaction.transactional_id;
     let producer = TransactionalProducer {

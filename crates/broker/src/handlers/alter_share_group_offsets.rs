@@ -1,14 +1,21 @@
 //! AlterShareGroupOffsets v0: a share group without members begins anew at given offsets. One that does not exist is made.
 
 use klamm_coordinator::Response as GroupResponse;
-use klamm_protocol::Reader;
+use klamm_protocol::messages::alter_share_group_offsets_response::{
+    AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic,
+};
 use klamm_protocol::messages::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse};
+use klamm_protocol::{ErrorCode, Reader};
+use klamm_security::acl::Operation;
 
 use crate::connections::request::{HandlerResult, RequestContext};
 use crate::handlers::group_reply;
+use crate::security::access;
+use crate::security::authorization::Resource;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
-    let request: AlterShareGroupOffsetsRequest<'_> = context.decode(&mut body)?;
+    let mut request: AlterShareGroupOffsetsRequest<'_> = context.decode(&mut body)?;
+    let refused = take_refused(context, &mut request);
     let reply = group_reply::call(context, &request.group_id, |shard, caller| {
         shard.alter_share_group_offsets(caller, &request)
     });
@@ -29,6 +36,34 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
                 }
             }
         }
+        if !response.error_code.is_error() {
+            response.responses.extend(refused);
+        }
         Ok(response)
     })
+}
+
+/// Takes the topics that the client may not read out of the request, and returns their results.
+fn take_refused(
+    context: &RequestContext<'_>,
+    request: &mut AlterShareGroupOffsetsRequest<'_>,
+) -> Vec<AlterShareGroupOffsetsResponseTopic<'static>> {
+    let error_code = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
+    let may_read = |topic: &str| context.authorize(Operation::Read, Resource::Topic(topic));
+    let refused = request.topics.extract_if(.., |topic| !may_read(&topic.topic_name)).map(|topic| {
+        let partitions = topic.partitions.iter().map(|partition| AlterShareGroupOffsetsResponsePartition {
+            partition_index: partition.partition_index,
+            error_code,
+            error_message: Some(access::reason(error_code).into()),
+        });
+        let image = context.broker.image();
+        let known =
+            image.topics.by_name(&topic.topic_name).filter(|it| context.may_list(Resource::Topic(&it.name)));
+        AlterShareGroupOffsetsResponseTopic {
+            topic_name: topic.topic_name.to_string().into(),
+            topic_id: known.map(|known| known.id).unwrap_or_default(),
+            partitions: partitions.collect(),
+        }
+    });
+    refused.collect()
 }

@@ -1,7 +1,6 @@
 //! CreatePartitions v0–3: more partitions for topics that exist.
 
 use klamm_protocol::messages::CreatePartitionsRequest;
-use klamm_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use klamm_protocol::messages::create_partitions_response::{
     CreatePartitionsResponse, CreatePartitionsTopicResult,
 };
@@ -18,7 +17,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let mut request: CreatePartitionsRequest<'_> = context.decode(&mut body)?;
     let mut refused = Vec::new();
     request.topics.retain(|topic| {
-        let may = may_grow(context, topic, request.validate_only);
+        let may = context.check(Operation::Alter, Resource::Topic(&topic.name));
         refused.extend(may.err().map(|error_code| CreatePartitionsTopicResult {
             name: topic.name.to_string().into(),
             error_code,
@@ -26,31 +25,13 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         }));
         may.is_ok()
     });
-    let request = request.into_static();
+    let (request, mut mutations) = (request.into_static(), context.mutations(STRICT_QUOTA_SINCE));
     context.decide(move |controller, step| {
-        let mut decision = controller.create_partitions(step, &request);
+        let mut decision = controller.create_partitions(step, &request, &mut |count| mutations.charge(count));
+        decision.response.throttle_time_ms = mutations.wait_ms;
         decision.response.results.extend(refused);
         decision
     })
-}
-
-/// Whether the client may add partitions, and has not added too many.
-fn may_grow(
-    context: &RequestContext<'_>,
-    topic: &CreatePartitionsTopic<'_>,
-    validate_only: bool,
-) -> Result<(), ErrorCode> {
-    context.check(Operation::Alter, Resource::Topic(&topic.name))?;
-    let present =
-        context.broker.image().topics.by_name(&topic.name).map_or(0, |topic| topic.partition_count());
-    let added = usize::try_from(topic.count).unwrap_or(0).saturating_sub(present);
-    if validate_only || added == 0 {
-        return Ok(());
-    }
-    let wait_ms =
-        context.mutate(added, STRICT_QUOTA_SINCE).map_err(|_| ErrorCode::THROTTLING_QUOTA_EXCEEDED)?;
-    context.peer.mute(wait_ms);
-    Ok(())
 }
 
 pub(crate) fn refuse(

@@ -1,9 +1,8 @@
 //! CreateTopics v2–7: topics with a number of partitions or with replicas placed by hand.
 
 use klamm_protocol::messages::CreateTopicsRequest;
-use klamm_protocol::messages::create_topics_request::CreatableTopic;
 use klamm_protocol::messages::create_topics_response::{CreatableTopicResult, CreateTopicsResponse};
-use klamm_protocol::{ErrorCode, Reader};
+use klamm_protocol::{ApiKey, ErrorCode, Reader};
 use klamm_security::acl::Operation;
 
 use crate::connections::request::{HandlerResult, RequestContext};
@@ -15,49 +14,28 @@ const STRICT_QUOTA_SINCE: i16 = 6;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let mut request: CreateTopicsRequest<'_> = context.decode(&mut body)?;
-    let sees_cluster = context.broker.may_see(context.peer, Operation::Create, Resource::Cluster);
-    let mut refused = Vec::new();
-    request.topics.retain(|topic| {
-        let may = match sees_cluster {
-            true => Ok(()),
-            false => context.check(Operation::Create, Resource::Topic(&topic.name)),
-        };
-        let may = may.and_then(|()| match request.validate_only {
-            true => Ok(()),
-            false => count(context, topic),
-        });
-        refused.extend(may.err().map(|error_code| refusal(&topic.name, error_code)));
-        may.is_ok()
-    });
+    let may_create = |name: &str| context.broker.may_create(context.peer, ApiKey::CreateTopics, name);
+    let refused = request.topics.extract_if(.., |topic| !may_create(&topic.name));
+    let refused: Vec<_> = refused.map(|topic| unauthorized(&topic.name)).collect();
     let (broker, peer) = (context.broker.clone(), context.peer.clone());
-    let request = request.into_static();
+    let (request, mut mutations) = (request.into_static(), context.mutations(STRICT_QUOTA_SINCE));
     context.decide(move |controller, step| {
         let may_describe =
             |name: &str| broker.may_see(&peer, Operation::DescribeConfigs, Resource::Topic(name));
-        let mut decision = controller.create_topics(step, &request, &may_describe);
+        let mut decision =
+            controller.create_topics(step, &request, &may_describe, &mut |count| mutations.charge(count));
+        decision.response.throttle_time_ms = mutations.wait_ms;
         decision.response.topics.extend(refused);
         decision
     })
 }
 
-/// Counts a topic's partitions against the client's quota.
-fn count(context: &RequestContext<'_>, topic: &CreatableTopic<'_>) -> Result<(), ErrorCode> {
-    let partitions = match topic.num_partitions {
-        _ if !topic.assignments.is_empty() => topic.assignments.len(),
-        -1 => context.broker.config().num_partitions.max(1) as usize,
-        count => usize::try_from(count).unwrap_or(0),
-    };
-    let counted = context.mutate(partitions, STRICT_QUOTA_SINCE);
-    context.peer.mute(counted.map_err(|_| ErrorCode::THROTTLING_QUOTA_EXCEEDED)?);
-    Ok(())
-}
-
-fn refusal(name: &str, error_code: ErrorCode) -> CreatableTopicResult<'static> {
-    let is_about_rights = error_code == ErrorCode::TOPIC_AUTHORIZATION_FAILED;
+fn unauthorized(name: &str) -> CreatableTopicResult<'static> {
+    let error_code = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
     CreatableTopicResult {
         name: name.to_owned().into(),
         error_code,
-        error_message: is_about_rights.then(|| access::reason(error_code).into()),
+        error_message: Some(access::reason(error_code).into()),
         ..CreatableTopicResult::default()
     }
 }

@@ -16,19 +16,48 @@ use klamm_security::acl::Operation;
 use klamm_security::delegation_token::token_hmac;
 
 use crate::broker::Broker;
+use crate::connections::forwarding;
 use crate::connections::request::{HandlerResult, RequestContext};
 use crate::security::authorization::Resource;
 
-/// The secret that signs tokens, unless the client may not ask for any: whoever did not log in, or did so
-/// by a token.
-fn secret(context: &RequestContext<'_>) -> Result<String, ErrorCode> {
+/// From this version on responses say who requested a token.
+const REQUESTER_SINCE: i16 = 3;
+
+/// Tokens are for clients that have logged in, and not by a token.
+fn check_login(context: &RequestContext<'_>) -> Result<(), ErrorCode> {
     let client = context.peer.session.client();
-    if client.by_delegation_token || *client.principal == Principal::anonymous() {
-        return Err(ErrorCode::DELEGATION_TOKEN_REQUEST_NOT_ALLOWED);
+    match client.by_delegation_token || *client.principal == Principal::anonymous() {
+        true => Err(ErrorCode::DELEGATION_TOKEN_REQUEST_NOT_ALLOWED),
+        false => Ok(()),
     }
-    let secret = context.broker.security.config.delegation_token_secret_key.clone();
-    secret.ok_or(ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED)
 }
+
+/// Returns the key that signs tokens, if the client may ask about tokens and the cluster has them.
+fn secret(context: &RequestContext<'_>) -> Result<String, ErrorCode> {
+    check_login(context)?;
+    let secret = context.broker.token_secret().ok_or(ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED)?;
+    match context.broker.image().metadata_version().supports_delegation_tokens() {
+        true => Ok(secret.to_owned()),
+        false => Err(ErrorCode::UNSUPPORTED_VERSION),
+    }
+}
+
+/// Checks the login before a request is forwarded: Kafka's controllers leave that to the broker.
+macro_rules! preparation {
+    ($name:ident, $request:ident, $refuse:ident) => {
+        pub(crate) fn $name(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
+            if let Err(error_code) = check_login(context) {
+                return $refuse(context, body, error_code);
+            }
+            let request: $request<'_> = context.decode(&mut body)?;
+            context.respond_after(forwarding::forward_request(context, &request.into_static())?)
+        }
+    };
+}
+
+preparation!(prepare_creation, CreateDelegationTokenRequest, refuse_creation);
+preparation!(prepare_renewal, RenewDelegationTokenRequest, refuse_renewal);
+preparation!(prepare_expiry, ExpireDelegationTokenRequest, refuse_expiry);
 
 fn token_request(context: &RequestContext<'_>) -> TokenRequest {
     let principal = context.peer.session.client().principal;
@@ -48,25 +77,52 @@ fn token_id(broker: &Broker, secret: &str, hmac: &[u8]) -> Option<String> {
     image.delegation_tokens.iter().find(|(id, _)| is_its(id)).map(|(id, _)| id.to_string())
 }
 
-pub(crate) fn create(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
-    let request: CreateDelegationTokenRequest<'_> = context.decode(&mut body)?;
-    let owner = request.owner_principal_name.as_deref().filter(|name| !name.is_empty());
-    let checked = secret(context).and_then(|secret| match owner {
-        Some(owner) => {
-            let kind = request.owner_principal_type.as_deref().unwrap_or(Principal::USER);
-            let owner = format!("{kind}:{owner}");
-            context.check(Operation::CreateTokens, Resource::User(&owner)).map(|()| secret)
-        }
-        None => Ok(secret),
-    });
-    let secret = match checked {
+pub(crate) fn create(context: &RequestContext<'_>, body: Reader<'_>) -> HandlerResult {
+    let request: CreateDelegationTokenRequest<'_> = context.decode(&mut body.clone())?;
+    let secret = match check_creation(context, &request).and_then(|()| secret(context)) {
         Ok(secret) => secret,
         Err(error_code) => return refuse_creation(context, body, error_code),
     };
-    let (request, token_request) = (request.into_static(), token_request(context));
+    let (request, token_request, version) = (request.into_static(), token_request(context), context.version);
     context.decide(move |controller, step| {
-        controller.create_delegation_token(step, &token_request, &request, &|id| token_hmac(&secret, id))
+        let mut decision =
+            controller.create_delegation_token(step, &token_request, &request, &|id| token_hmac(&secret, id));
+        decision.response = in_version(decision.response, version);
+        decision
     })
+}
+
+/// A token for another user needs the right to create tokens for that user.
+fn check_creation(
+    context: &RequestContext<'_>,
+    request: &CreateDelegationTokenRequest<'_>,
+) -> Result<(), ErrorCode> {
+    let owner = owner(context, request);
+    if owner != *context.peer.session.client().principal {
+        context.check(Operation::CreateTokens, Resource::User(&owner.to_string()))?;
+    }
+    // A token logs in as the user of its owner's name, so a right on `Group:admin` must not lead there.
+    let mut kinds = request.renewers.iter().map(|renewer| &*renewer.principal_type).chain([&*owner.kind]);
+    if kinds.all(|kind| kind == Principal::USER) { Ok(()) } else { Err(ErrorCode::INVALID_PRINCIPAL_TYPE) }
+}
+
+fn owner(context: &RequestContext<'_>, request: &CreateDelegationTokenRequest<'_>) -> Principal {
+    let kind = request.owner_principal_type.as_deref().unwrap_or(Principal::USER);
+    match request.owner_principal_name.as_deref() {
+        None | Some("") => Principal::clone(&context.peer.session.client().principal),
+        Some(name) => Principal { kind: kind.into(), name: name.into() },
+    }
+}
+
+fn in_version(
+    mut response: CreateDelegationTokenResponse<'_>,
+    version: i16,
+) -> CreateDelegationTokenResponse<'_> {
+    if version < REQUESTER_SINCE {
+        (response.token_requester_principal_type, response.token_requester_principal_name) =
+            Default::default();
+    }
+    response
 }
 
 pub(crate) fn renew(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
@@ -109,28 +165,37 @@ pub(crate) fn describe(context: &RequestContext<'_>, mut body: Reader<'_>) -> Ha
     });
     let own = context.peer.session.client().principal.to_string();
     let is_wanted = |token: &DelegationTokenRecord<'_>| {
-        let is_named = owners.as_ref().is_none_or(|owners| owners.iter().any(|owner| *owner == token.owner));
-        let is_own = token.owner == own || token.renewers.iter().any(|renewer| *renewer == own);
+        let is_party = |principal: &String| {
+            [&token.owner, &token.requester]
+                .into_iter()
+                .chain(&token.renewers)
+                .any(|party| party == principal)
+        };
+        let is_named = owners.as_ref().is_none_or(|owners| owners.iter().any(is_party));
         let may_see = |operation, resource| context.broker.may_see(context.peer, operation, resource);
         is_named
-            && token.expiration_timestamp >= context.now_ms
-            && (is_own
+            && (is_party(&own)
                 || may_see(Operation::Describe, Resource::Token(&token.token_id))
                 || may_see(Operation::DescribeTokens, Resource::User(&token.owner)))
     };
     let image = context.broker.image();
     let tokens = image.delegation_tokens.iter().filter(|(_, token)| is_wanted(token));
-    let tokens = tokens.map(|(_, token)| described(token, &secret)).collect();
+    let tokens = tokens.map(|(_, token)| described(token, &secret, context.version)).collect();
     context.respond(&DescribeDelegationTokenResponse { tokens, ..Default::default() })
 }
 
-fn described(token: &DelegationTokenRecord<'_>, secret: &str) -> DescribedDelegationToken<'static> {
+fn described(
+    token: &DelegationTokenRecord<'_>,
+    secret: &str,
+    version: i16,
+) -> DescribedDelegationToken<'static> {
     let split = |principal: &str| {
         let (kind, name) = principal.split_once(':').unwrap_or((Principal::USER, principal));
         (kind.to_owned().into(), name.to_owned().into())
     };
     let (principal_type, principal_name) = split(&token.owner);
-    let (token_requester_principal_type, token_requester_principal_name) = split(&token.requester);
+    let (token_requester_principal_type, token_requester_principal_name) =
+        if version >= REQUESTER_SINCE { split(&token.requester) } else { Default::default() };
     let renewers = token.renewers.iter().map(|renewer| {
         let (principal_type, principal_name) = split(renewer);
         DescribedDelegationTokenRenewer { principal_type, principal_name }
@@ -151,16 +216,32 @@ fn described(token: &DelegationTokenRecord<'_>, secret: &str) -> DescribedDelega
 
 pub(crate) fn refuse_creation(
     context: &RequestContext<'_>,
-    _: Reader<'_>,
+    mut body: Reader<'_>,
     error_code: ErrorCode,
 ) -> HandlerResult {
-    let principal = context.peer.session.client().principal;
-    context.respond(&CreateDelegationTokenResponse {
+    let (owner, requester) =
+        (owner(context, &context.decode(&mut body)?), context.peer.session.client().principal);
+    let timestamp_ms = refusal_timestamp_ms(error_code);
+    let response = CreateDelegationTokenResponse {
         error_code,
-        principal_type: principal.kind.to_string().into(),
-        principal_name: principal.name.to_string().into(),
+        principal_type: (&*owner.kind).into(),
+        principal_name: (&*owner.name).into(),
+        token_requester_principal_type: (&*requester.kind).into(),
+        token_requester_principal_name: (&*requester.name).into(),
+        issue_timestamp_ms: timestamp_ms,
+        expiry_timestamp_ms: timestamp_ms,
+        max_timestamp_ms: timestamp_ms,
         ..Default::default()
-    })
+    };
+    context.respond(&in_version(response, context.version))
+}
+
+/// Kafka's brokers refuse with timestamps of -1, its controllers with 0.
+fn refusal_timestamp_ms(error_code: ErrorCode) -> i64 {
+    match error_code {
+        ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED | ErrorCode::UNSUPPORTED_VERSION => 0,
+        _ => -1,
+    }
 }
 
 pub(crate) fn refuse_renewal(
@@ -168,7 +249,8 @@ pub(crate) fn refuse_renewal(
     _: Reader<'_>,
     error_code: ErrorCode,
 ) -> HandlerResult {
-    context.respond(&RenewDelegationTokenResponse { error_code, ..Default::default() })
+    let expiry_timestamp_ms = refusal_timestamp_ms(error_code);
+    context.respond(&RenewDelegationTokenResponse { error_code, expiry_timestamp_ms, ..Default::default() })
 }
 
 pub(crate) fn refuse_expiry(
@@ -176,5 +258,6 @@ pub(crate) fn refuse_expiry(
     _: Reader<'_>,
     error_code: ErrorCode,
 ) -> HandlerResult {
-    context.respond(&ExpireDelegationTokenResponse { error_code, ..Default::default() })
+    let expiry_timestamp_ms = refusal_timestamp_ms(error_code);
+    context.respond(&ExpireDelegationTokenResponse { error_code, expiry_timestamp_ms, ..Default::default() })
 }

@@ -5,13 +5,19 @@ use klamm_metadata::MetadataImage;
 use klamm_protocol::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic;
 use klamm_protocol::messages::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse};
 use klamm_protocol::{ErrorCode, Reader};
+use klamm_security::acl::Operation;
 
 use crate::connections::request::{HandlerResult, RequestContext};
 use crate::coordinators::share_groups::StateErrors;
 use crate::handlers::group_reply;
+use crate::security::access;
+use crate::security::authorization::Resource;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
-    let request: DeleteShareGroupOffsetsRequest<'_> = context.decode(&mut body)?;
+    let mut request: DeleteShareGroupOffsetsRequest<'_> = context.decode(&mut body)?;
+    let may_read = |topic: &str| context.authorize(Operation::Read, Resource::Topic(topic));
+    let refused = request.topics.extract_if(.., |topic| !may_read(&topic.topic_name));
+    let refused: Vec<_> = refused.map(|topic| refused_topic(&topic.topic_name)).collect();
     let reply = group_reply::call(context, &request.group_id, |shard, caller| {
         shard.delete_share_group_offsets(caller, &request)
     });
@@ -25,8 +31,21 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             let errors = broker.end_share_states(&end).await;
             response.responses.extend(ended_topics(&broker.image(), &end, &errors));
         }
+        if !response.error_code.is_error() {
+            response.responses.extend(refused);
+        }
         Ok(response)
     })
+}
+
+fn refused_topic(name: &str) -> DeleteShareGroupOffsetsResponseTopic<'static> {
+    let error_code = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
+    DeleteShareGroupOffsetsResponseTopic {
+        topic_name: name.to_owned().into(),
+        error_code,
+        error_message: Some(access::reason(error_code).into()),
+        ..DeleteShareGroupOffsetsResponseTopic::default()
+    }
 }
 
 fn ended_topics(

@@ -11,6 +11,8 @@ use crate::security::authorization::Resource;
 
 /// From this version on there is an error for brokers that delete no topics (`delete.topic.enable`).
 const DISABLED_SINCE: i16 = 3;
+/// From this version on a client that has exceeded its quota is refused; before, it only waits.
+const STRICT_QUOTA_SINCE: i16 = 5;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let mut request: DeleteTopicsRequest<'_> = context.decode(&mut body)?;
@@ -30,9 +32,10 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     };
     request.topic_names.retain(|name| may_delete(Some(name), Uuid::ZERO));
     request.topics.retain(|topic| may_delete(topic.name.as_deref(), topic.topic_id));
-    let request = request.into_static();
+    let (request, mut mutations) = (request.into_static(), context.mutations(STRICT_QUOTA_SINCE));
     context.decide(move |controller, _| {
-        let mut decision = controller.delete_topics(&request);
+        let mut decision = controller.delete_topics(&request, &mut |count| mutations.charge(count));
+        decision.response.throttle_time_ms = mutations.wait_ms;
         decision.response.responses.extend(refused);
         decision
     })
@@ -44,11 +47,22 @@ fn refuse_topic(
     name: Option<&str>,
     topic_id: Uuid,
 ) -> Option<DeletableTopicResult<'static>> {
+    let is_malformed = name.is_some() != topic_id.is_zero();
+    if is_malformed || context.broker.may_see(context.peer, Operation::Delete, Resource::Cluster) {
+        return None;
+    }
     let image = context.broker.image();
-    let found = name.or_else(|| image.topics.by_id(topic_id).map(|topic| &*topic.name))?;
-    let error_code = context.check(Operation::Delete, Resource::Topic(found)).err()?;
-    let may_see = || context.broker.may_see(context.peer, Operation::Describe, Resource::Topic(found));
-    let shown = (name.is_some() || may_see()).then(|| found.to_owned().into());
+    let known = name.map_or_else(|| image.topics.by_id(topic_id), |name| image.topics.by_name(name));
+    let found = name.or(known.map(|topic| &*topic.name));
+    let is_visible = found.is_some_and(|name| context.may_list(Resource::Topic(name)));
+    let error_code = match found.map(|name| context.check(Operation::Delete, Resource::Topic(name))) {
+        // The controller's image is newer, and may have a name for the id that was never checked.
+        None => ErrorCode::UNKNOWN_TOPIC_ID,
+        Some(Ok(())) if is_visible || name.is_none() => return None,
+        Some(_) if is_visible && known.is_none() => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+        Some(_) => ErrorCode::TOPIC_AUTHORIZATION_FAILED,
+    };
+    let shown = name.or(found.filter(|_| is_visible)).map(|name| name.to_owned().into());
     let error_message = Some(access::reason(error_code).into());
     Some(DeletableTopicResult { name: shown, topic_id, error_code, error_message })
 }

@@ -23,7 +23,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         let mut group = broker
             .groups()
             .read(broker.group_partition(group_id), |shard| shard.describe_group(group_id, version));
-        let is_asked = request.include_authorized_operations;
+        let is_asked = request.include_authorized_operations && !group.error_code.is_error();
         group.authorized_operations = broker.operations_if_asked(context.peer, is_asked, resource);
         group
     });

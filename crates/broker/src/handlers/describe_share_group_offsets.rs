@@ -22,6 +22,7 @@ use klamm_security::acl::Operation;
 use crate::broker::Broker;
 use crate::connections::request::{HandlerResult, RequestContext};
 use crate::coordinators::share_state::ShareStateRequest;
+use crate::security::access;
 use crate::security::authorization::Resource;
 
 /// Stands for an offset or a lag that nobody can tell.
@@ -29,8 +30,8 @@ const UNKNOWN: i64 = -1;
 /// The time by which ListOffsets asks for a partition's end.
 const LATEST: i64 = -1;
 
-/// A topic by name, with its id if it exists, and the partitions asked for.
-type Asked = (String, Option<Uuid>, Vec<i32>);
+/// A topic by name, with its id if it exists or the error if it is refused, and the partitions asked for.
+type Asked = (String, Result<Option<Uuid>, ErrorCode>, Vec<i32>);
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: DescribeShareGroupOffsetsRequest<'_> = context.decode(&mut body)?;
@@ -64,6 +65,7 @@ fn asked_of(
     if let Some(topics) = &group.topics {
         let asked = topics.iter().map(|topic| {
             let id = image.topics.by_name(&topic.topic_name).map(|known| known.id);
+            let id = context.check(Operation::Describe, Resource::Topic(&topic.topic_name)).map(|()| id);
             (topic.topic_name.to_string(), id, topic.partitions.clone())
         });
         return Ok(asked.collect());
@@ -72,8 +74,9 @@ fn asked_of(
     let consumed: Partitions =
         broker.groups().read(index, |shard| shard.share_group_partitions(&group.group_id))?;
     let existing = consumed.into_iter().filter_map(|(topic_id, partitions)| {
-        let topic = image.topics.by_id(topic_id)?;
-        Some((topic.name.to_string(), Some(topic_id), partitions.into_iter().collect()))
+        let topic =
+            image.topics.by_id(topic_id).filter(|topic| context.may_list(Resource::Topic(&topic.name)))?;
+        Some((topic.name.to_string(), Ok(Some(topic_id)), partitions.into_iter().collect()))
     });
     Ok(existing.collect())
 }
@@ -90,9 +93,11 @@ async fn describe(
             let mut described = DescribeShareGroupOffsetsResponsePartition {
                 partition_index,
                 start_offset: UNKNOWN,
+                error_code: topic_id.err().unwrap_or_default(),
+                error_message: topic_id.err().map(|error_code| access::reason(error_code).into()),
                 ..DescribeShareGroupOffsetsResponsePartition::default()
             };
-            if let Some(topic_id) = topic_id {
+            if let Ok(Some(topic_id)) = topic_id {
                 let key = ShareStateKey { group_id: group_id.clone(), topic_id, partition: partition_index };
                 describe_partition(broker, &key, &name, &mut described).await;
             }
@@ -100,7 +105,7 @@ async fn describe(
         }
         topics.push(DescribeShareGroupOffsetsResponseTopic {
             topic_name: name.into(),
-            topic_id: topic_id.unwrap_or(Uuid::ZERO),
+            topic_id: topic_id.ok().flatten().unwrap_or(Uuid::ZERO),
             partitions,
         });
     }

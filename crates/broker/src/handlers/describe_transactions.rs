@@ -31,7 +31,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
 /// Without the topics that the client may not know of.
 fn described(context: &RequestContext<'_>, description: TransactionDescription) -> TransactionState<'static> {
     let topics = description.partitions.into_iter();
-    let topics = topics.filter(|(topic, _)| context.authorize(Operation::Describe, Resource::Topic(topic)));
+    let topics = topics.filter(|(topic, _)| context.may_list(Resource::Topic(topic)));
     TransactionState {
         transaction_state: description.state.name().into(),
         transaction_timeout_ms: description.timeout_ms,

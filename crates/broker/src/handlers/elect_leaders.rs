@@ -7,6 +7,7 @@ use klamm_protocol::messages::elect_leaders_response::{
 use klamm_protocol::{ErrorCode, Reader};
 
 use crate::connections::request::{HandlerResult, RequestContext};
+use crate::security::access;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: ElectLeadersRequest<'_> = context.decode(&mut body)?;
@@ -29,7 +30,11 @@ pub(crate) fn refuse(
     let request: ElectLeadersRequest<'_> = context.decode(&mut body)?;
     let of_all = if context.version >= 1 { error_code } else { ErrorCode::NONE };
     let results = request.topic_partitions.into_iter().flatten().map(|topic| {
-        let of_partition = |partition_id| PartitionResult { partition_id, error_code, error_message: None };
+        let of_partition = |partition_id| PartitionResult {
+            partition_id,
+            error_code,
+            error_message: Some(access::reason(error_code).into()),
+        };
         let partition_result = topic.partitions.into_iter().map(of_partition).collect();
         ReplicaElectionResult { topic: topic.topic, partition_result }
     });

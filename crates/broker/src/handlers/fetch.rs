@@ -30,7 +30,7 @@ use crate::handlers::leader_endpoints::leader_endpoints;
 use crate::replicas::partition::{FetchedPartition, Isolation, Partition, Reader, Waiting};
 use crate::replicas::replication::Nearby;
 use crate::security::authorization::Resource;
-use crate::security::client_quotas::Quota;
+use crate::security::client_quotas::{Account, Quota};
 
 /// From this version on followers say of which incarnation they are.
 const REPLICA_STATE_SINCE: i16 = 15;
@@ -47,8 +47,10 @@ const SESSIONS_SINCE: i16 = 7;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: BytesReader<'_>) -> HandlerResult {
     let request: FetchRequest<'_> = context.decode(&mut body)?;
-    let limits = Limits::new(context.broker, &request);
     let reader = reader(&request, context.version);
+    let is_follower = matches!(reader, Reader::Follower { .. });
+    let account = if is_follower { None } else { context.account(Quota::Fetch) };
+    let limits = Limits::new(context.broker, &request, account.as_ref());
     let nearby = Nearby::of(context.broker, reader, &request.rack_id);
     let plan = match plan(context, request) {
         Ok(plan) => plan,
@@ -59,12 +61,13 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: BytesReader<'_>) ->
         responder: context.responder(),
         refused: refused_topics(context, &plan, reader),
         peer: context.peer.clone(),
-        client_id: context.client_id.into(),
+        account,
         plan,
         limits,
         reader,
         nearby,
     };
+    context.is_exempt.set(is_follower && fetch.refused.is_empty());
     let cold = fetch.cold_parts();
     if !cold.is_empty() {
         return Ok(Outcome::Later(Box::pin(fetch.read_cold(cold))));
@@ -82,17 +85,22 @@ struct Limits {
     max_bytes: usize,
     deadline: Instant,
     may_wait: bool,
+    /// Whether the consumer is over its quota, and gets no records.
+    is_over_quota: bool,
 }
 
 impl Limits {
-    fn new(broker: &Broker, request: &FetchRequest<'_>) -> Self {
+    fn new(broker: &Broker, request: &FetchRequest<'_>, account: Option<&Account>) -> Self {
+        let quota_bytes = account.map_or(usize::MAX, Account::fetch_bytes_max);
         let wait_ms = request.max_wait_ms.max(0) as u64;
         let max_bytes = request.max_bytes.min(broker.config().fetch_max_bytes).max(0) as usize;
+        let max_bytes = max_bytes.min(quota_bytes);
         Self {
             min_bytes: (request.min_bytes.max(0) as usize).min(max_bytes),
             max_bytes,
             deadline: Instant::now() + Duration::from_millis(wait_ms),
             may_wait: wait_ms > 0,
+            is_over_quota: quota_bytes == 0,
         }
     }
 }
@@ -159,13 +167,9 @@ fn refused_topics(context: &RequestContext<'_>, plan: &FetchPlan, reader: Reader
     let topics: HashSet<&TopicKey> = plan.partitions.iter().map(|(key, _)| &key.topic).collect();
     let is_follower = matches!(reader, Reader::Follower { .. });
     let may_follow = is_follower && context.authorize(Operation::ClusterAction, Resource::Cluster);
-    let image = context.broker.image();
-    let may_read = |topic: &TopicKey| {
-        let name = match topic {
-            TopicKey::Id(id) => image.topics.by_id(*id).map(|topic| &*topic.name),
-            TopicKey::Name(name) => Some(&**name),
-        };
-        name.is_none_or(|name| context.authorize(Operation::Read, Resource::Topic(name)))
+    let may_read = |topic: &TopicKey| match topic {
+        TopicKey::Id(id) => context.check_topic_id(Operation::Read, *id).is_ok(),
+        TopicKey::Name(name) => context.authorize(Operation::Read, Resource::Topic(name)),
     };
     let is_refused = |topic: &&TopicKey| if is_follower { !may_follow } else { !may_read(topic) };
     topics.into_iter().filter(is_refused).cloned().collect()
@@ -176,7 +180,8 @@ struct Fetch {
     broker: Arc<Broker>,
     responder: Responder,
     peer: Arc<Peer>,
-    client_id: Box<str>,
+    /// The consumer's quota, if it has one.
+    account: Option<Account>,
     /// Topics that the client may not read.
     refused: HashSet<TopicKey>,
     plan: FetchPlan,
@@ -249,7 +254,7 @@ impl Fetch {
         for (key, wanted) in &self.plan.partitions {
             let room = self.limits.max_bytes.saturating_sub(fetched.bytes);
             let max_bytes = room.min(wanted.max_bytes.max(0) as usize);
-            let first = fetched.bytes == 0;
+            let first = fetched.bytes == 0 && !self.limits.is_over_quota;
             let partition = match self.find(key) {
                 Ok(partition) => self.read_one(&partition, wanted, (max_bytes, first), pass),
                 Err(error_code) => self.not_here(key, error_code),
@@ -371,20 +376,6 @@ impl Fetch {
             .collect()
     }
 
-    /// Counts bytes against a consumer's quota, and has it wait where that is exceeded.
-    fn throttle(&self, bytes: usize) -> i32 {
-        let quotas = &self.broker.security.quotas;
-        if matches!(self.reader, Reader::Follower { .. }) || !quotas.is_set(Quota::Fetch) {
-            return 0;
-        }
-        let principal = self.peer.session.client().principal;
-        let now_ms = self.broker.environment().clock.monotonic_ms();
-        let who = (&*principal.name, &*self.client_id);
-        let wait_ms = quotas.record(Quota::Fetch, who, bytes as f64, now_ms);
-        self.peer.mute(wait_ms);
-        wait_ms as i32
-    }
-
     /// The frame: of a session only what is new, of anything else all.
     fn answer(&self, fetched: Fetched) -> Result<Response, Fault> {
         let bytes = fetched.bytes;
@@ -419,7 +410,7 @@ impl Fetch {
             leaders.clear();
         }
         let node_endpoints = leader_endpoints(&self.broker, &self.peer.listener, &leaders, node_endpoint);
-        let throttle_time_ms = self.throttle(bytes);
+        let throttle_time_ms = self.account.as_ref().map_or(0, |account| account.charge(bytes as f64));
         let response = FetchResponse {
             session_id,
             responses,

@@ -9,7 +9,7 @@ use klamm_coordinator::ShareStateKey;
 use klamm_metadata::MetadataImage;
 use klamm_protocol::messages::FindCoordinatorRequest;
 use klamm_protocol::messages::find_coordinator_response::{Coordinator, FindCoordinatorResponse};
-use klamm_protocol::{ErrorCode, Reader};
+use klamm_protocol::{ApiKey, ErrorCode, Reader};
 use klamm_security::acl::Operation;
 
 use crate::broker::Broker;
@@ -32,7 +32,8 @@ const SHARE: i8 = 2;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: FindCoordinatorRequest<'_> = context.decode(&mut body)?;
-    let topic = topic_of(request.key_type);
+    // A client without rights must not cause the topic to be created.
+    let topic = topic_of(request.key_type).filter(|_| may_find_any(context, &request));
     let missing = topic.filter(|name| context.broker.image().topics.by_name(name).is_none());
     let names_any = move |image: &MetadataImage, leaders: &BTreeSet<i32>| is_led_by(image, topic, leaders);
     let is_settled = !context.broker.names_lost_leader(names_any);
@@ -52,6 +53,21 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         let reason = failures.first().map(|(name, reason)| format!("{name} was not created: {reason}"));
         responder.encode(&answer(&broker, &peer, responder.version, &request, reason))
     })))
+}
+
+/// Returns the right that looking for a key needs.
+fn right(key_type: i8, key: &str) -> (Operation, Resource<'_>) {
+    match key_type {
+        TRANSACTION => (Operation::Describe, Resource::TransactionalId(key)),
+        SHARE => (Operation::ClusterAction, Resource::Cluster),
+        _ => (Operation::Describe, Resource::Group(key)),
+    }
+}
+
+fn may_find_any(context: &RequestContext<'_>, request: &FindCoordinatorRequest<'_>) -> bool {
+    let only = Some(&request.key).filter(|_| context.version < KEYS_SINCE);
+    let mut rights = request.coordinator_keys.iter().chain(only).map(|key| right(request.key_type, key));
+    rights.any(|(operation, resource)| context.broker.may_see(context.peer, operation, resource))
 }
 
 /// Where coordinators of this kind keep what they know.
@@ -102,14 +118,11 @@ fn answer(
 }
 
 fn coordinator(broker: &Broker, peer: &Peer, version: i16, key_type: i8, key: &str) -> Coordinator<'static> {
-    let (operation, resource) = match key_type {
-        TRANSACTION => (Operation::Describe, Resource::TransactionalId(key)),
-        SHARE => (Operation::ClusterAction, Resource::Cluster),
-        _ => (Operation::Describe, Resource::Group(key)),
-    };
+    let (operation, resource) = right(key_type, key);
     let found = match key_type {
-        _ if !broker.may(peer, operation, resource) => {
-            Err((resource.refusal(), access::reason(resource.refusal())))
+        GROUP | TRANSACTION | SHARE if !broker.may(peer, ApiKey::FindCoordinator, operation, resource) => {
+            let is_worded = version < KEYS_SINCE || key_type == SHARE;
+            Err((resource.refusal(), if is_worded { access::reason(resource.refusal()) } else { "" }))
         }
         GROUP => leader(broker, peer, CONSUMER_OFFSETS, broker.group_partition(key)),
         SHARE if version >= SHARE_SINCE => match ShareStateKey::from_coordinator_key(key) {

@@ -6,7 +6,6 @@ use klamm_coordinator::{ListedTransaction, TransactionShard, TransactionState as
 use klamm_protocol::messages::ListTransactionsRequest;
 use klamm_protocol::messages::list_transactions_response::{ListTransactionsResponse, TransactionState};
 use klamm_protocol::{ErrorCode, Reader};
-use klamm_security::acl::Operation;
 
 use crate::connections::request::{HandlerResult, RequestContext};
 use crate::security::authorization::Resource;
@@ -23,9 +22,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     };
     let filter = Filter { request: &request, pattern, now_ms: context.now_ms };
     let listed = context.broker.transactions().read_all(|shard| filter.list(shard));
-    let may_know = |state: &TransactionState<'_>| {
-        context.authorize(Operation::Describe, Resource::TransactionalId(&state.transactional_id))
-    };
+    let may_know =
+        |state: &TransactionState<'_>| context.may_list(Resource::TransactionalId(&state.transactional_id));
     let unknown = request.state_filters.iter().filter(|name| !is_state(name));
     context.respond(&match listed {
         Ok(lists) => ListTransactionsResponse {

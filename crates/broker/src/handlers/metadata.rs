@@ -13,7 +13,7 @@ use klamm_protocol::messages::metadata_request::{MetadataRequest, MetadataReques
 use klamm_protocol::messages::metadata_response::{
     MetadataResponse, MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
-use klamm_protocol::{ErrorCode, Reader, Uuid};
+use klamm_protocol::{ApiKey, ErrorCode, Reader, Uuid};
 use klamm_security::acl::Operation;
 
 use crate::broker::Broker;
@@ -94,7 +94,9 @@ fn topics_to_create(context: &RequestContext<'_>, request: &MetadataRequest<'_>)
     };
     let missing = names.filter(|name| image.topics.by_name(name).is_none()).filter(may_create);
     let creatable = missing.filter(|name| topic_name::reason_invalid(name).is_none());
-    creatable.map(str::to_owned).collect()
+    // A client over its mutation quota finds the topic missing, and asks again.
+    let (mut mutations, partitions) = (context.mutations(0), context.broker.config().num_partitions.max(1));
+    creatable.filter(|_| mutations.charge(partitions as usize)).map(str::to_owned).collect()
 }
 
 /// Whether one of these brokers leads a partition that the request is about.
@@ -120,7 +122,8 @@ fn answer<'r>(
 ) -> MetadataResponse<'static> {
     let image = broker.image();
     let operations = request.include_topic_authorized_operations;
-    let view = View { broker, image: &image, peer, version, operations };
+    let creates = request.allow_auto_topic_creation && broker.config().auto_create_topics_enable;
+    let view = View { broker, image: &image, peer, version, operations, creates };
     let topics = match &request.topics {
         Some(topics) if !(topics.is_empty() && version == 0) => {
             topics.iter().map(|topic| view.requested_topic(topic)).collect()
@@ -159,6 +162,8 @@ struct View<'v> {
     peer: &'v Peer,
     version: i16,
     operations: bool,
+    /// Whether topics that do not exist were to be created.
+    creates: bool,
 }
 
 impl View<'_> {
@@ -178,13 +183,21 @@ impl View<'_> {
     }
 
     fn requested_topic(&self, wanted: &MetadataRequestTopic<'_>) -> MetadataResponseTopic<'static> {
-        let may_see = |name: &str| self.broker.may(self.peer, Operation::Describe, Resource::Topic(name));
+        let may_see = |name: &str| {
+            self.broker.may(self.peer, ApiKey::Metadata, Operation::Describe, Resource::Topic(name))
+        };
         let refused = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
         match &wanted.name {
             Some(name) if !may_see(name) => missing_topic(refused, Some(name), Uuid::ZERO),
             Some(name) => match self.image.topics.by_name(name) {
                 Some(topic) => self.topic(topic),
-                None => missing_topic(name_error(name), Some(name), Uuid::ZERO),
+                None if self.creates && !self.broker.may_create(self.peer, ApiKey::Metadata, name) => {
+                    missing_topic(refused, Some(name), Uuid::ZERO)
+                }
+                None => MetadataResponseTopic {
+                    topic_authorized_operations: self.authorized_operations(name),
+                    ..missing_topic(name_error(name), Some(name), Uuid::ZERO)
+                },
             },
             None => match self.image.topics.by_id(wanted.topic_id) {
                 Some(topic) if !may_see(&topic.name) => missing_topic(refused, None, wanted.topic_id),
@@ -203,12 +216,12 @@ impl View<'_> {
             topic_id: topic.id,
             is_internal: internal_topics::is_internal(&topic.name),
             partitions,
-            topic_authorized_operations: self.broker.operations_if_asked(
-                self.peer,
-                self.operations,
-                Resource::Topic(&topic.name),
-            ),
+            topic_authorized_operations: self.authorized_operations(&topic.name),
         }
+    }
+
+    fn authorized_operations(&self, topic: &str) -> i32 {
+        self.broker.operations_if_asked(self.peer, self.operations, Resource::Topic(topic))
     }
 
     fn partition(&self, index: i32, partition: &Partition) -> MetadataResponsePartition {

@@ -55,6 +55,7 @@ pub(crate) mod envelope;
 pub(crate) mod fetch;
 pub(crate) mod fetch_snapshot;
 pub(crate) mod find_coordinator;
+mod group_description;
 pub(crate) mod heartbeat;
 pub(crate) mod incremental_alter_configs;
 pub(crate) mod init_producer_id;

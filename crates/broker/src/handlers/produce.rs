@@ -15,7 +15,7 @@ use klamm_protocol::messages::produce_response::{
     TopicProduceResponse,
 };
 use klamm_protocol::{ErrorCode, Reader};
-use klamm_records::{AcceptedBatch, ProduceError, RecordError, RefusedRecord, validate_produce};
+use klamm_records::{AcceptedBatch, BatchHeader, ProduceError, RecordError, RefusedRecord, validate_produce};
 use klamm_security::acl::Operation;
 use tokio::time::Instant;
 
@@ -64,35 +64,32 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
 
 /// Records of a transaction need the right to its id.
 fn may_transact(context: &RequestContext<'_>, request: &ProduceRequest<'_>) -> Result<(), ErrorCode> {
-    let id = request.transactional_id.as_deref();
-    id.map_or(Ok(()), |id| context.check(Operation::Write, Resource::TransactionalId(id)))
+    let is_transactional =
+        |batch| BatchHeader::parse(batch).is_ok_and(|header| header.attributes.is_transactional());
+    if !batches(request).any(is_transactional) {
+        return Ok(());
+    }
+    let id = request.transactional_id.as_deref().ok_or(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED)?;
+    context.check(Operation::Write, Resource::TransactionalId(id))
+}
+
+fn batches<'r>(request: &'r ProduceRequest<'_>) -> impl Iterator<Item = &'r [u8]> {
+    let partitions = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
+    partitions.filter_map(|partition| partition.records.as_ref()?.as_bytes())
 }
 
 /// Whether the client may write to the topic. One that is named by an id that does not exist has no name to check.
 pub(super) fn may_write(context: &RequestContext<'_>, data: &TopicProduceData<'_>) -> Result<(), ErrorCode> {
-    if context.broker.security.authorizer().is_none() {
-        return Ok(());
+    match context.version >= TOPIC_IDS_SINCE {
+        true => context.check_topic_id(Operation::Write, data.topic_id),
+        false => context.check(Operation::Write, Resource::Topic(&data.name)),
     }
-    let image = context.broker.image();
-    let name = match context.version >= TOPIC_IDS_SINCE {
-        true => image.topics.by_id(data.topic_id).map(|topic| &*topic.name),
-        false => Some(&*data.name),
-    };
-    name.map_or(Ok(()), |name| context.check(Operation::Write, Resource::Topic(name)))
 }
 
 /// Counts the records' bytes against the client's quota, and has it wait where that is exceeded.
 fn throttle(context: &RequestContext<'_>, request: &ProduceRequest<'_>) -> i32 {
-    if !context.broker.security.quotas.is_set(Quota::Produce) {
-        return 0;
-    }
-    let records = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
-    let records = records.filter_map(|partition| partition.records.as_ref()?.as_bytes());
-    let bytes: usize = records.map(|records| records.len()).sum();
-    let now_ms = context.broker.environment().clock.monotonic_ms();
-    let wait_ms = context.use_up(Quota::Produce, bytes as f64, now_ms);
-    context.peer.mute(wait_ms);
-    wait_ms as i32
+    let Some(account) = context.account(Quota::Produce) else { return 0 };
+    account.charge(batches(request).map(<[u8]>::len).sum::<usize>() as f64)
 }
 
 /// When the answer leaves at the latest.

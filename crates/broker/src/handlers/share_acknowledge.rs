@@ -29,7 +29,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         }
     };
     let acknowledgements =
-        Acknowledgements::of_acknowledge(&request).apply(&broker, &session, request.is_renew_ack);
+        Acknowledgements::of_acknowledge(&request).apply(context, &session, request.is_renew_ack);
     let is_last = request.share_session_epoch == FINAL_EPOCH;
     let listener = context.peer.listener.clone();
     context.respond_later(async move {

@@ -1,7 +1,6 @@
 //! Acknowledgements of a member of a share group, as ShareFetch and ShareAcknowledge carry them.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use klamm_metadata::features::SHARE_VERSION;
 use klamm_protocol::ErrorCode;
@@ -9,10 +8,12 @@ use klamm_protocol::messages::{ShareAcknowledgeRequest, ShareFetchRequest};
 use klamm_replica::share::{
     AcknowledgeError, Acknowledgement, SessionPartition, ShareSessionKey, are_well_formed,
 };
+use klamm_security::acl::Operation;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use crate::broker::Broker;
+use crate::connections::request::RequestContext;
 use crate::replicas::share::Stored;
 
 /// Longer member ids are refused: a Uuid written out has this many characters.
@@ -102,7 +103,7 @@ impl Requested<'_> {
     /// Takes them. A request without any is answered for no partition.
     pub(crate) fn apply(
         self,
-        broker: &Arc<Broker>,
+        context: &RequestContext<'_>,
         session: &ShareSessionKey,
         may_renew: bool,
     ) -> Acknowledgements {
@@ -111,7 +112,7 @@ impl Requested<'_> {
             return all;
         }
         for (at, batches) in self.0 {
-            match acknowledge(broker, session, at, &batches, may_renew) {
+            match acknowledge(context, session, at, &batches, may_renew) {
                 Ok(Some(stored)) => all.waiting.get_mut().push((at, stored)),
                 Ok(None) => _ = all.settled.insert(at, (ErrorCode::NONE, None)),
                 Err(refused) => _ = all.settled.insert(at, refused),
@@ -124,7 +125,7 @@ impl Requested<'_> {
 type Refused = (ErrorCode, Option<String>);
 
 fn acknowledge(
-    broker: &Arc<Broker>,
+    context: &RequestContext<'_>,
     session: &ShareSessionKey,
     at: SessionPartition,
     batches: &[Acknowledgement<'_>],
@@ -133,6 +134,8 @@ fn acknowledge(
     if !are_well_formed(batches, may_renew) {
         return Err((ErrorCode::INVALID_REQUEST, None));
     }
+    context.check_topic_id(Operation::Read, at.topic_id).map_err(|error| (error, None))?;
+    let broker = context.broker;
     let partition = broker.partition_by_id(at.topic_id, at.partition).map_err(|error| (error, None))?;
     if !partition.leadership().is_here {
         return Err((ErrorCode::NOT_LEADER_OR_FOLLOWER, None));

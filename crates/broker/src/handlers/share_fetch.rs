@@ -16,6 +16,7 @@ use klamm_protocol::messages::share_fetch_response::{
 };
 use klamm_protocol::{ErrorCode, Reader as BytesReader, Records, Uuid};
 use klamm_replica::share::{AcquireMode, Acquisition, SessionPartition, ShareSessionKey};
+use klamm_security::acl::Operation;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
@@ -26,6 +27,7 @@ use crate::handlers::leader_endpoints::leader_endpoints;
 use crate::handlers::share_acknowledgements::{Acknowledged, Acknowledgements, check_member};
 use crate::replicas::partition::{Reader, Waiting};
 use crate::replicas::share::{ShareSettings, SharedPartition, Taken, Wish};
+use crate::security::client_quotas::{Account, Quota};
 
 /// The epoch of a request that closes its session.
 const FINAL_EPOCH: i32 = -1;
@@ -56,6 +58,10 @@ struct ShareFetch {
     session: ShareSessionKey,
     epoch: i32,
     partitions: Vec<SessionPartition>,
+    /// The session's topics that the client may not read. Each request checks them all, since ACLs change.
+    refused: BTreeSet<Uuid>,
+    /// The client's quota, if it has one.
+    account: Option<Account>,
     acknowledgements: Acknowledgements,
     settings: ShareSettings,
     mode: AcquireMode,
@@ -105,9 +111,15 @@ impl ShareFetch {
             1 => AcquireMode::RecordLimit,
             _ => return Err(ErrorCode::UNKNOWN_SERVER_ERROR),
         };
-        let acknowledgements = acknowledgements.apply(broker, &session, request.is_renew_ack);
+        let acknowledgements = acknowledgements.apply(context, &session, request.is_renew_ack);
         let max_bytes = request.max_bytes.min(broker.config().fetch_max_bytes).max(0) as usize;
+        let account = context.account(Quota::Fetch);
+        let max_bytes = max_bytes.min(account.as_ref().map_or(usize::MAX, Account::fetch_bytes_max));
+        let mut refused: BTreeSet<Uuid> = partitions.iter().map(|at| at.topic_id).collect();
+        refused.retain(|topic_id| context.check_topic_id(Operation::Read, *topic_id).is_err());
         Ok(Self {
+            refused,
+            account,
             broker: broker.clone(),
             responder: context.responder(),
             listener: context.peer.listener.clone(),
@@ -161,6 +173,9 @@ impl ShareFetch {
     }
 
     fn find(&self, at: SessionPartition) -> Result<Arc<SharedPartition>, ErrorCode> {
+        if self.refused.contains(&at.topic_id) {
+            return Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED);
+        }
         self.broker.shared_partitions().find(&self.broker, &self.session.group_id, at)
     }
 
@@ -237,7 +252,9 @@ impl ShareFetch {
             data.acknowledge_error_message = message.map(Into::into);
             push(&mut responses, at.topic_id, data);
         }
+        let bytes: usize = slices.iter().map(|slice| slice.length).sum();
         let response = ShareFetchResponse {
+            throttle_time_ms: self.account.as_ref().map_or(0, |account| account.charge(bytes as f64)),
             acquisition_lock_timeout_ms: self.settings.records.record_lock_duration_ms as i32,
             responses,
             node_endpoints: leader_endpoints(&self.broker, &self.listener, &leaders, node_endpoint),

@@ -7,9 +7,9 @@ use klamm_coordinator::Response as GroupResponse;
 use klamm_metadata::topic_name;
 use klamm_protocol::messages::create_topics_request::CreatableTopic;
 use klamm_protocol::messages::streams_group_heartbeat_request::{Subtopology, Topology};
+use klamm_protocol::messages::streams_group_heartbeat_response::Status;
 use klamm_protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
-use klamm_protocol::{ErrorCode, Reader};
-use klamm_security::acl::Operation;
+use klamm_protocol::{ApiKey, ErrorCode, Reader};
 
 use crate::broker::Broker;
 use crate::connections::peer::Peer;
@@ -18,7 +18,9 @@ use crate::coordinators::groups::Reply;
 use crate::coordinators::internal_topics;
 use crate::environment::Place;
 use crate::handlers::group_reply;
-use crate::security::authorization::Resource;
+
+/// The status code of a group whose internal topics do not exist.
+const MISSING_INTERNAL_TOPICS: i8 = 3;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: StreamsGroupHeartbeatRequest<'_> = context.decode(&mut body)?;
@@ -29,11 +31,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             ..StreamsGroupHeartbeatResponse::default()
         });
     }
-    let mut named =
-        request.topology.iter().flat_map(|topology| topology.subtopologies.iter().flat_map(topics));
-    if let Err(error_code) =
-        named.try_for_each(|topic| context.check(Operation::Describe, Resource::Topic(topic)))
-    {
+    let named = request.topology.iter().flat_map(|topology| topology.subtopologies.iter().flat_map(topics));
+    if let Err(error_code) = context.check_visible(named) {
         return context.respond(&StreamsGroupHeartbeatResponse {
             error_code,
             ..StreamsGroupHeartbeatResponse::default()
@@ -76,10 +75,17 @@ fn finish(
     let GroupResponse::StreamsGroupHeartbeat(answer) = response else {
         unreachable!("a heartbeat is answered as one")
     };
-    let (response, mut missing) = *answer;
-    let may_create = |resource: Resource<'_>| broker.may(peer, Operation::Create, resource);
-    missing.retain(|topic| may_create(Resource::Cluster) || may_create(Resource::Topic(&topic.name)));
-    if !missing.is_empty() {
+    let (mut response, missing) = *answer;
+    let names = missing.iter().map(|topic| &*topic.name);
+    let refused: Vec<_> =
+        names.filter(|name| !broker.may_create(peer, ApiKey::StreamsGroupHeartbeat, name)).collect();
+    if !refused.is_empty() {
+        let statuses = response.status.get_or_insert_default();
+        statuses.retain(|status| status.status_code != MISSING_INTERNAL_TOPICS);
+        let detail =
+            format!("Internal topics are missing, and need the right CREATE: {}.", refused.join(", "));
+        statuses.push(Status { status_code: MISSING_INTERNAL_TOPICS, status_detail: detail.into() });
+    } else if !missing.is_empty() {
         create(broker, missing);
     }
     response

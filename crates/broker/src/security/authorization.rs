@@ -1,19 +1,20 @@
-//! Whether a client may do something, and what is written down of refusals.
-//!
-//! Refusals go to the log under the target `klamm::audit` at level info, what is allowed at level debug.
+//! Whether a client may do something: the authorizer's decision, and the rights that nodes have without
+//! ACLs.
 
-use klamm_protocol::ErrorCode;
-use klamm_security::acl::{CLUSTER_NAME, Operation, ResourceType};
+use klamm_protocol::{ApiKey, ErrorCode, Uuid};
+use klamm_security::Principal;
+use klamm_security::acl::{CLUSTER_NAME, Operation, ResourceType, Rule};
 
+use super::audit;
 use super::authentication::Client;
 use crate::broker::Broker;
 use crate::connections::peer::{ListenerRole, Peer};
 use crate::connections::request::RequestContext;
 
-/// The target of the audit log.
-const AUDIT: &str = "klamm::audit";
+/// The authorized operations in a response whose request did not ask for them.
+const NOT_ASKED: i32 = i32::MIN;
 
-/// What something is done to.
+/// The resource that an operation is about.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Resource<'n> {
     Topic(&'n str),
@@ -27,7 +28,7 @@ pub(crate) enum Resource<'n> {
 }
 
 impl Resource<'_> {
-    fn kind(&self) -> ResourceType {
+    pub(super) fn kind(&self) -> ResourceType {
         match self {
             Self::Topic(_) => ResourceType::Topic,
             Self::Group(_) => ResourceType::Group,
@@ -38,7 +39,7 @@ impl Resource<'_> {
         }
     }
 
-    fn name(&self) -> &str {
+    pub(super) fn name(&self) -> &str {
         match self {
             Self::Cluster => CLUSTER_NAME,
             Self::Topic(name)
@@ -49,7 +50,7 @@ impl Resource<'_> {
         }
     }
 
-    /// The error that a client gets who may not.
+    /// Returns the error for a client without the right.
     pub(crate) fn refusal(&self) -> ErrorCode {
         match self {
             Self::Topic(_) => ErrorCode::TOPIC_AUTHORIZATION_FAILED,
@@ -61,23 +62,21 @@ impl Resource<'_> {
     }
 }
 
-/// What of a decision is written down.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Audit {
-    Decision,
-    /// Nothing: it was only asked what the client may see.
-    Silent,
-}
-
 impl Broker {
-    /// Whether a client may do this. Refusals are written down.
-    pub(crate) fn may(&self, peer: &Peer, operation: Operation, resource: Resource<'_>) -> bool {
-        self.decide(peer, operation, resource, Audit::Decision)
+    /// Whether a client may do this in a request of `api`. The decision goes to the audit log.
+    pub(crate) fn may(&self, peer: &Peer, api: ApiKey, operation: Operation, resource: Resource<'_>) -> bool {
+        self.decide(peer, operation, resource, Some(api))
     }
 
-    /// The same where a refusal only leaves something out, which the client has not named.
+    /// The same without the audit log, for filtering lists and for rights that have an alternative.
     pub(crate) fn may_see(&self, peer: &Peer, operation: Operation, resource: Resource<'_>) -> bool {
-        self.decide(peer, operation, resource, Audit::Silent)
+        self.decide(peer, operation, resource, None)
+    }
+
+    /// Whether a client may create a topic, by a right on the cluster or on the topic.
+    pub(crate) fn may_create(&self, peer: &Peer, api: ApiKey, topic: &str) -> bool {
+        self.may_see(peer, Operation::Create, Resource::Cluster)
+            || self.may(peer, api, Operation::Create, Resource::Topic(topic))
     }
 
     /// Whether a client may do this to any resource of the type, whatever its name.
@@ -87,60 +86,116 @@ impl Broker {
         authorizer.allows_any(&principal, peer.address.ip(), operation, kind)
     }
 
-    /// What a client may do to a resource, as the bit field that some answers carry.
+    /// Returns a client's authorized operations on a resource, as the bit field of responses.
     pub(crate) fn allowed_operations(&self, peer: &Peer, resource: Resource<'_>) -> i32 {
         let operations = resource.kind().operations().iter();
         let allowed = operations.filter(|operation| self.may_see(peer, **operation, resource));
         allowed.fold(0, |bits, operation| bits | 1 << operation.code())
     }
 
-    /// The same where the request asks for it, and the value of answers that tell nothing where it does not.
+    /// The same if the request asks for them. Those on the cluster need the right to describe it.
     pub(crate) fn operations_if_asked(&self, peer: &Peer, is_asked: bool, resource: Resource<'_>) -> i32 {
-        /// The default in the schema.
-        const NOT_ASKED: i32 = i32::MIN;
-        if is_asked { self.allowed_operations(peer, resource) } else { NOT_ASKED }
+        match resource {
+            _ if !is_asked => NOT_ASKED,
+            Resource::Cluster if !self.may_see(peer, Operation::Describe, resource) => 0,
+            _ => self.allowed_operations(peer, resource),
+        }
     }
 
-    fn decide(&self, peer: &Peer, operation: Operation, resource: Resource<'_>, audit: Audit) -> bool {
+    fn decide(
+        &self,
+        peer: &Peer,
+        operation: Operation,
+        resource: Resource<'_>,
+        audited: Option<ApiKey>,
+    ) -> bool {
         let Some(authorizer) = self.security.authorizer() else { return true };
-        let Client { principal, .. } = peer.session.client();
-        let host = peer.address.ip();
-        let decision = authorizer.decide(&principal, host, operation, resource.kind(), resource.name());
-        if !decision.allowed && self.is_node(peer, operation) {
-            return true;
-        }
-        if audit == Audit::Decision {
-            let (name, kind) = (resource.name(), resource.kind().name());
-            let (operation, rule) = (operation.name(), &decision.rule);
-            match decision.allowed {
-                true => {
-                    tracing::debug!(target: AUDIT, "{principal} from {host} may {operation} {kind} {name}: {rule}")
-                }
-                false => {
-                    tracing::info!(target: AUDIT, "refused {principal} from {host} to {operation} {kind} {name}: {rule}");
-                }
+        let client = peer.session.client();
+        let (principal, host) = (&*client.principal, peer.address.ip());
+        let mut decision = authorizer.decide(principal, host, operation, resource.kind(), resource.name());
+        match decision.rule {
+            // Before the first image no resource has an ACL. Only elections cannot wait for it.
+            Rule::Default if decision.allowed => {
+                let has_acls = self.image().features.metadata_version_if_set().is_some();
+                decision.allowed = has_acls || operation == Operation::ClusterAction;
             }
+            Rule::Default | Rule::NoEntry if self.is_right_of_node(peer, &client, operation, resource) => {
+                return true;
+            }
+            _ => {}
+        }
+        if let Some(api) = audited {
+            let entry = audit::Entry { principal, host, api, operation, resource, decision: &decision };
+            self.security.audit.write(&entry, &*self.environment().clock);
         }
         decision.allowed
     }
 
-    /// Whether the peer is a node of this cluster on the controllers' listener: it is who this node is
-    /// itself. Elections need that before there are ACLs.
-    fn is_node(&self, peer: &Peer, operation: Operation) -> bool {
-        operation == Operation::ClusterAction
-            && peer.role == ListenerRole::Controller
-            && self.security.is_own_identity(&peer.listener, &peer.session.client().principal)
+    /// Whether the peer has this node's own identity, and asks for something that nodes need of each
+    /// other. A new cluster has no ACLs, and has to elect a controller before it can get any.
+    fn is_right_of_node(
+        &self,
+        peer: &Peer,
+        client: &Client,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> bool {
+        use Operation::{Alter, ClusterAction, Create, Describe, Write};
+        let is_named = || *client.principal != Principal::anonymous();
+        let is_needed = match (peer.role, operation, resource) {
+            // The quorum and internal topics. Anonymous nodes use the first controller listener only.
+            (ListenerRole::Controller, ClusterAction | Create, Resource::Cluster) => {
+                is_named() || *peer.listener == *self.controller_listener()
+            }
+            // A controller adds itself to the voters.
+            (ListenerRole::Controller, Alter, Resource::Cluster) => is_named(),
+            // Replication and transactions; the lag and the dead letters of share groups.
+            (ListenerRole::Broker, ClusterAction, Resource::Cluster)
+            | (ListenerRole::Broker, Describe | Write, Resource::Topic(_)) => {
+                *peer.listener == *self.fetchers().listener() && is_named()
+            }
+            _ => false,
+        };
+        is_needed
+            && !peer.is_enveloped
+            && !client.by_delegation_token
+            && self.security.is_own_identity(&peer.listener, &client.principal)
     }
 }
 
 impl RequestContext<'_> {
-    /// Whether the client may do this. Refusals are written down.
+    /// Whether the client may do this. The decision goes to the audit log.
     pub(crate) fn authorize(&self, operation: Operation, resource: Resource<'_>) -> bool {
-        self.broker.may(self.peer, operation, resource)
+        self.broker.may(self.peer, self.responder().api, operation, resource)
     }
 
     /// The same as a result, with the error that the client gets.
     pub(crate) fn check(&self, operation: Operation, resource: Resource<'_>) -> Result<(), ErrorCode> {
         if self.authorize(operation, resource) { Ok(()) } else { Err(resource.refusal()) }
+    }
+
+    /// The same for a topic that is named by its id. An unknown id passes: it has no name to check.
+    pub(crate) fn check_topic_id(&self, operation: Operation, topic_id: Uuid) -> Result<(), ErrorCode> {
+        if self.broker.security.authorizer().is_none() {
+            return Ok(());
+        }
+        let image = self.broker.image();
+        image
+            .topics
+            .by_id(topic_id)
+            .map_or(Ok(()), |topic| self.check(operation, Resource::Topic(&topic.name)))
+    }
+
+    /// Checks that the client may describe all of these topics.
+    pub(crate) fn check_visible<'t>(
+        &self,
+        mut topics: impl Iterator<Item = &'t str>,
+    ) -> Result<(), ErrorCode> {
+        topics.try_for_each(|topic| self.check(Operation::Describe, Resource::Topic(topic)))
+    }
+
+    /// Whether a list may show the resource to the client. Nothing goes to the audit log.
+    pub(crate) fn may_list(&self, resource: Resource<'_>) -> bool {
+        self.broker.may_see(self.peer, Operation::Describe, resource)
     }
 }

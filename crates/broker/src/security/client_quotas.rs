@@ -1,23 +1,24 @@
-//! How much clients may use, and how long those wait who have used more.
+//! Quotas of users and client ids: how much of each was used, and how long a client over it waits.
 //!
-//! A client that exceeds a quota gets its answer at once, with the time to wait; its connection is not
+//! A client that exceeds a quota gets its response at once, with the time to wait; its connection is not
 //! read until then (KIP-219).
 
-use std::collections::HashMap;
+use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use klamm_config::SecurityConfig;
 use klamm_metadata::security::ClientQuotasImage;
-use klamm_security::quota::{Applied, Level, QuotaTable, Rate, TokenBucket, Windows};
+use klamm_security::quota::{Applied, Ledger, Level, QuotaTable, Rate, TokenBucket, Windows};
 use parking_lot::Mutex;
-use tokio::time::Instant;
 
-use crate::connections::peer::ListenerRole;
-use crate::connections::request::{HandlerResult, RequestContext};
-use crate::limits::QUOTA_USERS_MAX;
+use super::connection_rates::ConnectionRates;
+use crate::broker::Broker;
+use crate::connections::peer::Peer;
+use crate::connections::request::RequestContext;
+use crate::limits::QUOTA_ACCOUNTS_MAX;
 
-/// What is bounded.
+/// The kinds of quota.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Quota {
     /// Bytes of Produce requests.
@@ -43,37 +44,39 @@ impl Quota {
     }
 }
 
-type Shared = (Quota, Arc<str>, Arc<str>);
-
 /// The quotas in force, and what was used of them.
 pub(crate) struct ClientQuotas {
-    tables: ArcSwap<HashMap<Quota, QuotaTable>>,
+    pub(crate) connections: ConnectionRates,
+    /// By [`Quota`].
+    tables: ArcSwap<[QuotaTable; 4]>,
     windows: Windows,
     mutation_windows: Windows,
-    rates: Mutex<HashMap<Shared, Rate>>,
-    buckets: Mutex<HashMap<Shared, TokenBucket>>,
+    /// Makes the keys of accounts: a client id may be 32 kB long.
+    hasher: RandomState,
+    /// By [`Quota`], but for mutations.
+    rates: [Mutex<Ledger<u64, Rate>>; 3],
+    buckets: Mutex<Ledger<u64, TokenBucket>>,
 }
 
 impl ClientQuotas {
     pub(super) fn new(config: &SecurityConfig) -> Self {
-        let windows = |count: i32, seconds: i32| Windows {
-            count: count.max(1) as u32,
-            length_ms: i64::from(seconds.max(1)) * 1000,
-        };
+        let windows = Windows::new(config.quota_window_num, config.quota_window_size_seconds);
+        let mutation_windows =
+            Windows::new(config.controller_quota_window_num, config.controller_quota_window_size_seconds);
         Self {
+            connections: ConnectionRates::new(windows),
             tables: ArcSwap::default(),
-            windows: windows(config.quota_window_num, config.quota_window_size_seconds),
-            mutation_windows: windows(
-                config.controller_quota_window_num,
-                config.controller_quota_window_size_seconds,
-            ),
-            rates: Mutex::default(),
-            buckets: Mutex::default(),
+            windows,
+            mutation_windows,
+            hasher: RandomState::new(),
+            rates: std::array::from_fn(|_| Mutex::new(Ledger::new(QUOTA_ACCOUNTS_MAX, windows.span_ms()))),
+            buckets: Mutex::new(Ledger::new(QUOTA_ACCOUNTS_MAX, mutation_windows.span_ms())),
         }
     }
 
     pub(super) fn follow(&self, image: &ClientQuotasImage) {
-        let mut tables: HashMap<Quota, QuotaTable> = HashMap::new();
+        self.connections.follow(image);
+        let mut tables: [QuotaTable; 4] = Default::default();
         for (entity, quotas) in image.iter() {
             let level = |kind: &str| match entity.0.iter().find(|(known, _)| &**known == kind) {
                 None => Level::Any,
@@ -86,98 +89,100 @@ impl ClientQuotas {
             }
             for quota in Quota::ALL {
                 if let Some(limit) = quotas.get(quota.name()) {
-                    tables.entry(quota).or_default().insert(user.clone(), client_id.clone(), *limit);
+                    tables[quota as usize].insert(user.clone(), client_id.clone(), *limit);
                 }
             }
         }
         self.tables.store(Arc::new(tables));
     }
-
-    /// Whether anybody has a quota of this kind.
-    pub(crate) fn is_set(&self, quota: Quota) -> bool {
-        self.tables.load().contains_key(&quota)
-    }
-
-    /// Counts what a client has used, and returns how many milliseconds it has to wait.
-    pub(crate) fn record(
-        &self,
-        quota: Quota,
-        (user, client_id): (&str, &str),
-        amount: f64,
-        now_ms: i64,
-    ) -> i64 {
-        let Some((shared, limit)) = self.find(quota, user, client_id) else { return 0 };
-        let mut rates = self.rates.lock();
-        if rates.len() >= QUOTA_USERS_MAX {
-            let kept_ms = i64::from(self.windows.count) * self.windows.length_ms;
-            rates.retain(|_, rate| rate.last_ms().is_some_and(|last_ms| now_ms - last_ms < kept_ms));
-        }
-        let wait_ms = rates.entry(shared).or_default().record(amount, limit, self.windows, now_ms);
-        // Time of threads is never waited for longer than it is measured at a time.
-        if quota == Quota::Request { wait_ms.min(self.windows.length_ms) } else { wait_ms }
-    }
-
-    /// Counts changes of metadata. Where the client has exceeded its quota before, nothing is counted if
-    /// `is_strict`, and the error is how many milliseconds to wait.
-    pub(crate) fn mutate(
-        &self,
-        (user, client_id): (&str, &str),
-        partitions: usize,
-        is_strict: bool,
-        now_ms: i64,
-    ) -> Result<i64, i64> {
-        let Some((shared, limit)) = self.find(Quota::Mutation, user, client_id) else { return Ok(0) };
-        let mut buckets = self.buckets.lock();
-        if buckets.len() >= QUOTA_USERS_MAX {
-            let refilled_ms = i64::from(self.mutation_windows.count) * self.mutation_windows.length_ms;
-            buckets.retain(|_, bucket| now_ms - bucket.last_ms() < refilled_ms);
-        }
-        let bucket = buckets.entry(shared).or_default();
-        let (amount, windows) = (partitions as f64, self.mutation_windows);
-        match is_strict {
-            true => bucket.try_take(amount, limit, windows, now_ms).map(|()| 0),
-            false => Ok(bucket.take(amount, limit, windows, now_ms)),
-        }
-    }
-
-    fn find(&self, quota: Quota, user: &str, client_id: &str) -> Option<(Shared, f64)> {
-        let tables = self.tables.load();
-        let Applied { limit, shared_by: (user, client_id) } = tables.get(&quota)?.find(user, client_id);
-        Some(((quota, user, client_id), limit?))
-    }
-}
-
-/// Handles a request, and counts the thread's time where somebody has a quota of it.
-pub(crate) fn timed(context: &RequestContext<'_>, handle: impl FnOnce() -> HandlerResult) -> HandlerResult {
-    if !context.broker.security.quotas.is_set(Quota::Request) || context.peer.role != ListenerRole::Broker {
-        return handle();
-    }
-    let clock = &context.broker.environment().clock;
-    let began = Instant::now();
-    let outcome = handle();
-    let percent = began.elapsed().as_secs_f64() * 100.0;
-    context.peer.mute(context.use_up(Quota::Request, percent, clock.monotonic_ms()));
-    outcome
 }
 
 impl RequestContext<'_> {
-    /// Counts what the client has used, and returns how many milliseconds it has to wait.
-    pub(crate) fn use_up(&self, quota: Quota, amount: f64, now_ms: i64) -> i64 {
+    /// Returns the account that the client's use is charged to; `None` if it has no such quota.
+    pub(crate) fn account(&self, quota: Quota) -> Option<Account> {
         let quotas = &self.broker.security.quotas;
-        if !quotas.is_set(quota) {
-            return 0;
-        }
-        let principal = self.peer.session.client().principal;
-        quotas.record(quota, (&principal.name, self.client_id), amount, now_ms)
+        let tables = quotas.tables.load();
+        let table = Some(&tables[quota as usize]).filter(|table| !table.is_empty())?;
+        let Applied { limit, shared_by } =
+            table.find(&self.peer.session.client().principal.name, self.client_id);
+        let (limit, key) = (limit?, quotas.hasher.hash_one(shared_by));
+        Some(Account { broker: self.broker.clone(), peer: self.peer.clone(), quota, key, limit })
     }
 
-    /// Counts partitions that the client has created or deleted; the result is that of
-    /// [`ClientQuotas::mutate`].
-    pub(crate) fn mutate(&self, partitions: usize, strict_since: i16) -> Result<i64, i64> {
-        let principal = self.peer.session.client().principal;
-        let now_ms = self.broker.environment().clock.monotonic_ms();
-        let is_strict = self.version >= strict_since;
-        let who = (&*principal.name, self.client_id);
-        self.broker.security.quotas.mutate(who, partitions, is_strict, now_ms)
+    /// Begins counting the partitions that this request creates or deletes. From version `strict_since` on
+    /// a client over its quota is refused; before, it only waits.
+    pub(crate) fn mutations(&self, strict_since: i16) -> Mutations {
+        Mutations {
+            account: self.account(Quota::Mutation),
+            is_strict: self.version >= strict_since,
+            wait_ms: 0,
+        }
     }
+}
+
+/// One quota of one client.
+pub(crate) struct Account {
+    broker: Arc<Broker>,
+    peer: Arc<Peer>,
+    quota: Quota,
+    key: u64,
+    limit: f64,
+}
+
+impl Account {
+    /// Counts bytes or thread time, and returns the throttle time, for which the connection is muted.
+    pub(crate) fn charge(&self, amount: f64) -> i32 {
+        let wait_ms = self.record(amount);
+        self.peer.mute(wait_ms.into());
+        wait_ms
+    }
+
+    /// Returns the most bytes that one fetch may bring: those of a whole measuring period, and none while
+    /// the quota is exceeded, so that a new connection does not escape the wait.
+    pub(crate) fn fetch_bytes_max(&self) -> usize {
+        let windows = self.broker.security.quotas.windows;
+        let period_ms = (windows.span_ms() - windows.length_ms).max(windows.length_ms);
+        if self.record(0.0) > 0 { 0 } else { (self.limit * period_ms as f64 / 1000.0).ceil() as usize }
+    }
+
+    fn record(&self, amount: f64) -> i32 {
+        let (quotas, now_ms) = (&self.broker.security.quotas, self.broker.environment().clock.monotonic_ms());
+        // A pause of the whole process looks like thread time, and must not stop a client for long.
+        let wait_ms_max = if self.quota == Quota::Request { quotas.windows.length_ms } else { i64::MAX };
+        let record =
+            |rate: &mut Rate| rate.record(amount, self.limit, quotas.windows, now_ms).min(wait_ms_max);
+        throttle_time_ms(quotas.rates[self.quota as usize].lock().charge(self.key, now_ms, record))
+    }
+}
+
+/// The partitions that one request creates or deletes (KIP-599).
+pub(crate) struct Mutations {
+    account: Option<Account>,
+    is_strict: bool,
+    /// The throttle time for the response.
+    pub(crate) wait_ms: i32,
+}
+
+impl Mutations {
+    /// Counts the partitions of one topic. Returns false, and counts nothing, if they are refused.
+    pub(crate) fn charge(&mut self, partitions: usize) -> bool {
+        let Some(Account { broker, key, limit, .. }) = &self.account else { return true };
+        let (quotas, now_ms) = (&broker.security.quotas, broker.environment().clock.monotonic_ms());
+        let (amount, windows) = (partitions as f64, quotas.mutation_windows);
+        let mut taken = Ok(0);
+        quotas.buckets.lock().charge(*key, now_ms, |bucket| {
+            taken = match self.is_strict {
+                true => bucket.try_take(amount, *limit, windows, now_ms).map(|()| 0),
+                false => Ok(bucket.take(amount, *limit, windows, now_ms)),
+            };
+            bucket.wait_ms(*limit)
+        });
+        let (Ok(wait_ms) | Err(wait_ms)) = taken;
+        self.wait_ms = self.wait_ms.max(throttle_time_ms(wait_ms));
+        taken.is_ok()
+    }
+}
+
+fn throttle_time_ms(wait_ms: i64) -> i32 {
+    i32::try_from(wait_ms).unwrap_or(i32::MAX)
 }

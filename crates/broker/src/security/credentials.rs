@@ -26,7 +26,8 @@ impl Credentials for ListenerCredentials<'_> {
 
     fn scram(&self, hash: Hash, user: &str) -> Option<Arc<ScramCredential>> {
         let image = self.broker.image();
-        let record = image.scram.get(&ScramKey { mechanism: hash.code(), user: user.into() })?;
+        let key = ScramKey { mechanism: hash.code(), user: user.into() };
+        let record = self.broker.security.stored_credentials.find(&image, &key)?;
         Some(Arc::new(ScramCredential {
             salt: record.salt.to_vec(),
             stored_key: record.stored_key.to_vec(),
@@ -36,16 +37,17 @@ impl Credentials for ListenerCredentials<'_> {
     }
 
     fn delegation_token(&self, hash: Hash, token_id: &str) -> Option<TokenLogin> {
-        let secret = self.broker.security.config.delegation_token_secret_key.as_deref()?;
+        let secret = self.broker.token_secret()?;
         let image = self.broker.image();
-        let token = image.delegation_tokens.get(token_id)?;
+        let now_ms = self.broker.environment().clock.now_ms();
+        let token =
+            image.delegation_tokens.get(token_id).filter(|token| token.expiration_timestamp > now_ms)?;
         let expires_ms = token.expiration_timestamp;
         let owner = token.owner.split_once(':').map_or(&*token.owner, |(_, name)| name).into();
         // The salt need not be secret, and one for each token is as good as one for each login.
         let salt = token_id.as_bytes();
         let credential = Arc::new(delegation_token::token_credential(secret, token_id, hash, salt));
-        let now_ms = self.broker.environment().clock.now_ms();
-        (expires_ms > now_ms).then_some(TokenLogin { owner, credential, expires_ms })
+        Some(TokenLogin { owner, credential, expires_ms })
     }
 
     fn bearer_token(&self, token: &str, now_ms: i64) -> Result<AcceptedToken, TokenRefusal> {

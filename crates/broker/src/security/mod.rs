@@ -10,11 +10,16 @@
 //! all but the one that exists.
 
 pub(crate) mod access;
+mod audit;
 pub(crate) mod authentication;
 pub(crate) mod authorization;
 pub(crate) mod client_quotas;
+pub(crate) mod connection_rates;
 mod credentials;
 pub(crate) mod listener_security;
+pub(crate) mod request_quota;
+pub(crate) mod stored_credentials;
+pub(crate) mod token_expiry;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,11 +30,15 @@ use klamm_metadata::MetadataImage;
 use klamm_security::acl::{Acl, Authorizer};
 use klamm_security::{InvalidPrincipal, Principal};
 
+use self::audit::AuditLog;
 use self::client_quotas::ClientQuotas;
 use self::listener_security::{ListenerSecurity, ListenerSecurityError};
+use self::stored_credentials::StoredCredentials;
 
 /// What a broker's connections and handlers ask about security.
 pub(crate) struct Security {
+    pub(crate) stored_credentials: StoredCredentials,
+    audit: AuditLog,
     pub(crate) config: SecurityConfig,
     pub(crate) quotas: ClientQuotas,
     listeners: BTreeMap<Arc<str>, Arc<ListenerSecurity>>,
@@ -75,6 +84,8 @@ impl Security {
             listeners: listeners.collect::<Result<_, ListenerSecurityError>>()?,
             quotas: ClientQuotas::new(&config),
             followed: ArcSwap::default(),
+            stored_credentials: StoredCredentials::default(),
+            audit: AuditLog::default(),
             config,
         })
     }

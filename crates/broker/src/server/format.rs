@@ -18,6 +18,7 @@ use klamm_metadata::{MetadataRecord, MetadataVersion};
 use klamm_protocol::Uuid;
 use klamm_protocol::messages::FeatureLevelRecord;
 use klamm_quorum::{ReplicaKey, VoterEndpoint, VoterNode, VoterSet};
+use klamm_security::InitialUser;
 
 use crate::controller::DriverError;
 use crate::environment::Environment;
@@ -149,6 +150,9 @@ pub enum FormatError {
         /// The metadata version that it needs.
         needed: i16,
     },
+    /// The release is too old for SCRAM users.
+    #[error("SCRAM users need release 3.5 or later")]
+    ScramVersion,
     /// `kraft.version` contradicts where the voters are.
     #[error("kraft.version={0} does not fit: it is 0 with controller.quorum.voters, and else 1")]
     KRaftVersion(i16),
@@ -190,12 +194,30 @@ pub fn format(
     node: &NodeConfig,
     options: &FormatOptions,
 ) -> Result<Vec<FormattedDirectory>, FormatError> {
+    format_with_users(environment, node, options, &[])
+}
+
+/// The same for a cluster that begins with SCRAM users, so that its nodes and its administrator can log in.
+/// Only controllers store them; every initial controller needs the same names and passwords.
+///
+/// # Errors
+/// As [`format()`].
+pub fn format_with_users(
+    environment: &Environment,
+    node: &NodeConfig,
+    options: &FormatOptions,
+    users: &[InitialUser],
+) -> Result<Vec<FormattedDirectory>, FormatError> {
     if options.cluster_id.trim().is_empty() {
         return Err(FormatError::ClusterId);
     }
     let version = metadata_version(options)?;
     let quorum_level = kraft_version(node, options)?;
-    let records = feature_records(version, options)?;
+    if !users.is_empty() && !version.supports_scram() {
+        return Err(FormatError::ScramVersion);
+    }
+    let mut records = feature_records(version, options)?;
+    records.extend(users.iter().map(|user| MetadataRecord::UserScramCredential(user.to_record())));
     let voters = initial_voters(environment, node, &options.controllers)?;
     let dirs = open(environment, node)?;
     check_owner(&dirs, node, options)?;

@@ -36,7 +36,8 @@ use crate::coordinators::{Coordinators, group_settings};
 use crate::environment::{Environment, ExecutorStopped, Place};
 use crate::limits::{ELECTIONS_PER_STEP_MAX, RESIGNATION_MS_MAX};
 use crate::replicas::log_maintenance;
-use crate::security::{Security, SecurityError};
+use crate::security::stored_credentials::StoredCredentials;
+use crate::security::{Security, SecurityError, token_expiry};
 
 use crate::metrics::{self, Metrics};
 use crate::observer::Observer;
@@ -153,7 +154,8 @@ struct Starting {
 
 impl Starting {
     async fn finish(self) -> Result<Server, StartError> {
-        let Self { layers, node, config, security, environment, sockets, metrics_socket, opened } = self;
+        let Self { layers, node, config, mut security, environment, sockets, metrics_socket, opened } = self;
+        security.stored_credentials = StoredCredentials::new(&opened.metadata);
         let (controller, requests) = ControllerHandle::new();
         let (stopping, _) = watch::channel(false);
         let broker = Arc::new(Broker {
@@ -222,6 +224,7 @@ impl Starting {
         if broker.roles.broker {
             start_broker_tasks(&broker, registration);
         }
+        token_expiry::start(&broker);
         log_maintenance::start(&broker, opened.metadata_dirs.clone());
         of_broker.into_iter().for_each(|socket| socket.accept(&broker));
         let Storage { metadata_dirs, metadata_dir, .. } = opened;

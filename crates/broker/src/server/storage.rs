@@ -135,6 +135,7 @@ pub(crate) fn open(
     if !report.is_empty() {
         tracing::warn!("{name} was recovered: {report}");
     }
+    crate::controller::make_private(&*environment.disk, &log.dir());
     let metadata_log = MetadataLog::new(of_metadata.disk().clone(), of_metadata.clone(), log, now_ms)?;
     let directory_id = metadata_dir.id().unwrap_or(Uuid::ZERO);
     let metadata = metadata_start::open(environment, &metadata_log, node, config, ports, directory_id)?;

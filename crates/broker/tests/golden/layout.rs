@@ -33,7 +33,7 @@ impl Layouts {
 
 /// One message.
 #[derive(Clone, Copy)]
-pub(crate) struct Layout<'a>(&'a Message);
+pub(crate) struct Layout<'a>(pub(crate) &'a Message);
 
 impl Layout<'_> {
     pub(crate) fn api_key(self) -> i16 {

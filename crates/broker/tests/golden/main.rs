@@ -15,10 +15,13 @@ mod node;
 mod parse;
 mod player;
 mod records;
+mod samples;
 #[allow(dead_code)]
 #[path = "../../../protocol/generator/schema.rs"]
 mod schema;
 mod steps;
+mod throttles;
+mod without_rights;
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -40,6 +40,7 @@ const SECURE: &str = "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0
     listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT \
     authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer \
     super.users=User:ANONYMOUS sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512";
+const TOKENS: &str = "delegation.token.secret.key=golden auto.create.topics.enable=true";
 
 fn settings(name: &str) -> String {
     let own = match name {
@@ -48,6 +49,8 @@ fn settings(name: &str) -> String {
         "small" => SMALL,
         "2pc" => TWO_PHASE,
         "secure" => SECURE,
+        "tokens" => &format!("{SYNC} {SECURE} {TOKENS}"),
+        "quotas" => "quota.window.num=101 offsets.topic.num.partitions=1",
         "tv0" | "tv1" => "",
         _ => panic!("no settings for `broker {name}`"),
     };

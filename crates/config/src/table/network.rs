@@ -47,7 +47,7 @@ settings! { pub(super) NETWORK:
         "Other limits for single hosts or addresses, as `host:count,…`.";
     int "max.connections" = "2147483647", at_least(0), cluster_wide, done, run_time_min(1):
         "Most connections at a time; at the limit new ones wait, save those between brokers.";
-    int "max.connection.creation.rate" = "2147483647", at_least(0), cluster_wide, later, run_time_min(1):
+    int "max.connection.creation.rate" = "2147483647", at_least(0), cluster_wide, done, run_time_min(1):
         "Most new connections a second.";
     long "connections.max.idle.ms" = "600000", any, read_only, done:
         "A connection without traffic for this long is closed; a negative value keeps it.";

@@ -197,7 +197,7 @@ impl Cluster {
 
     pub(crate) fn create(&mut self, topics: Vec<CreatableTopic<'static>>) -> CreateTopicsResponse<'static> {
         let request = CreateTopicsRequest { topics, ..Default::default() };
-        self.decide(|controller, step| controller.create_topics(step, &request, &|_| true))
+        self.decide(|controller, step| controller.create_topics(step, &request, &|_| true, &mut |_| true))
     }
 
     /// Creates a topic with replicas assigned by hand.

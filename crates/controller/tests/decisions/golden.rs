@@ -110,7 +110,7 @@ fn create_again(cluster: &Cluster, records: &[MetadataRecord<'static>]) -> Vec<M
     let mut drawn = drawn.into_iter();
     let mut step = Step { now_ms: 0, next_offset: 0, random: &mut || drawn.next().unwrap() };
     let request = CreateTopicsRequest { topics, ..Default::default() };
-    cluster.controller.create_topics(&mut step, &request, &|_| false).records
+    cluster.controller.create_topics(&mut step, &request, &|_| false, &mut |_| true).records
 }
 
 /// A broker's report of where its replicas are.

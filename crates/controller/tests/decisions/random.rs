@@ -82,7 +82,7 @@ fn change_minimum(cluster: &mut Cluster, dice: &mut Dice, name: String) {
 
 fn delete(cluster: &mut Cluster, name: String) {
     let request = DeleteTopicsRequest { topic_names: vec![name.into()], ..Default::default() };
-    cluster.decide(|controller, _| controller.delete_topics(&request));
+    cluster.decide(|controller, _| controller.delete_topics(&request, &mut |_| true));
 }
 
 fn fence(cluster: &mut Cluster) {

@@ -50,8 +50,9 @@ fn from_registration_to_a_topic_that_has_a_leader() {
     let mut wanted = topic("events", -1, -1);
     wanted.configs.push(config);
     let request = CreateTopicsRequest { topics: vec![wanted], ..Default::default() };
-    let (response, records) =
-        cluster.decide_with_records(|controller, step| controller.create_topics(step, &request, &|_| true));
+    let (response, records) = cluster.decide_with_records(|controller, step| {
+        controller.create_topics(step, &request, &|_| true, &mut |_| true)
+    });
     let result = &response.topics[0];
     assert_eq!(
         (result.error_code, result.num_partitions, result.replication_factor),
@@ -176,7 +177,7 @@ fn delete(
     topics: Vec<DeleteTopicState<'static>>,
 ) -> (Vec<(Option<String>, i16)>, Vec<String>) {
     let request = DeleteTopicsRequest { topics, ..Default::default() };
-    let response = cluster.decide(|controller, _| controller.delete_topics(&request));
+    let response = cluster.decide(|controller, _| controller.delete_topics(&request, &mut |_| true));
     let answer = |result: &DeletableTopicResult<'_>| {
         (result.name.as_ref().map(|name| name.to_string()), result.error_code.0)
     };

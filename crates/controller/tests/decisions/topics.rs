@@ -91,7 +91,8 @@ fn a_topic_that_is_to_grow_twice_grows_not_at_all() {
         |name: &'static str, count| CreatePartitionsTopic { name: name.into(), count, assignments: None };
     let topics = vec![grow("a", 2), grow("b", 2), grow("a", 3)];
     let request = CreatePartitionsRequest { topics, ..Default::default() };
-    let response = cluster.decide(|controller, step| controller.create_partitions(step, &request));
+    let response =
+        cluster.decide(|controller, step| controller.create_partitions(step, &request, &mut |_| true));
     let answers: Vec<_> =
         response.results.iter().map(|result| (result.name.as_ref(), result.error_code)).collect();
     assert_eq!(answers, [("a", ErrorCode::INVALID_REQUEST), ("b", ErrorCode::NONE)]);
@@ -103,8 +104,9 @@ fn validating_writes_nothing() {
     let mut cluster = Cluster::with_brokers(&[1]);
     let request =
         CreateTopicsRequest { topics: vec![topic("t", 1, 1)], validate_only: true, ..Default::default() };
-    let (response, records) =
-        cluster.decide_with_records(|controller, step| controller.create_topics(step, &request, &|_| true));
+    let (response, records) = cluster.decide_with_records(|controller, step| {
+        controller.create_topics(step, &request, &|_| true, &mut |_| true)
+    });
     assert_eq!((response.topics[0].error_code, records.len()), (ErrorCode::NONE, 0));
 }
 
@@ -112,7 +114,8 @@ fn validating_writes_nothing() {
 fn settings_are_shown_only_to_those_who_may_describe_the_topic() {
     let mut cluster = Cluster::with_brokers(&[1]);
     let request = CreateTopicsRequest { topics: vec![topic("t", 1, 1)], ..Default::default() };
-    let response = cluster.decide(|controller, step| controller.create_topics(step, &request, &|_| false));
+    let response = cluster
+        .decide(|controller, step| controller.create_topics(step, &request, &|_| false, &mut |_| true));
     let result = &response.topics[0];
     assert_eq!(result.topic_config_error_code, ErrorCode::TOPIC_AUTHORIZATION_FAILED);
     assert_eq!((result.num_partitions, result.replication_factor), (-1, -1));
@@ -170,7 +173,8 @@ fn topics_grow() {
     ];
     for (wanted, code) in cases {
         let request = CreatePartitionsRequest { topics: vec![wanted], ..Default::default() };
-        let response = cluster.decide(|controller, step| controller.create_partitions(step, &request));
+        let response =
+            cluster.decide(|controller, step| controller.create_partitions(step, &request, &mut |_| true));
         assert_eq!(response.results[0].error_code, code, "{:?}", response.results[0]);
     }
     assert_eq!(cluster.topic("t").partition_count(), 4);

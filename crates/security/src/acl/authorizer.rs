@@ -88,7 +88,7 @@ impl Authorizer {
 
     /// The same settings with other entries.
     pub fn with_entries(&self, entries: impl IntoIterator<Item = Acl>) -> Self {
-        let mut next = Self { entries: HashMap::new(), ..self.clone() };
+        let mut next = Self { super_users: self.super_users.clone(), entries: HashMap::new(), ..*self };
         for acl in entries {
             next.insert(acl);
         }

@@ -58,7 +58,7 @@ fn range(address: &str, bits: &str) -> Option<HostPattern> {
 }
 
 /// The address as Java's `getHostAddress` writes it.
-fn java_text(address: IpAddr) -> String {
+pub fn java_text(address: IpAddr) -> String {
     match address.to_canonical() {
         IpAddr::V4(address) => address.to_string(),
         IpAddr::V6(address) => address.segments().map(|part| format!("{part:x}")).join(":"),

@@ -58,14 +58,9 @@ impl Rate {
         if rate > limit { round((rate - limit) / limit * measured_ms) } else { 0 }
     }
 
-    /// When something was last counted.
-    pub fn last_ms(&self) -> Option<i64> {
-        self.samples.get(self.current).map(|sample| sample.last_ms)
-    }
-
     /// The time that the samples stand for: at least all windows but the last.
     fn measured_ms(&mut self, windows: Windows, now_ms: i64) -> f64 {
-        let kept_ms = i64::from(windows.count) * windows.length_ms;
+        let kept_ms = windows.span_ms();
         for sample in self.samples.iter_mut().filter(|sample| now_ms - sample.last_ms >= kept_ms) {
             *sample = Sample::new(now_ms);
         }

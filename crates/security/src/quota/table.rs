@@ -1,6 +1,6 @@
 //! Which of the quotas that are set applies to a client, and with whom the client shares it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Whom a part of an entity means.
@@ -18,6 +18,8 @@ pub enum Level {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct QuotaTable {
     quotas: BTreeMap<(Level, Level), f64>,
+    /// For each shape of entity that has a quota: whether it has a user, and whether a client id.
+    shapes: BTreeSet<(bool, bool)>,
 }
 
 /// The quota of one client.
@@ -32,6 +34,7 @@ pub struct Applied {
 impl QuotaTable {
     /// Sets the quota of an entity.
     pub fn insert(&mut self, user: Level, client_id: Level, limit: f64) {
+        self.shapes.insert((user != Level::Any, client_id != Level::Any));
         self.quotas.insert((user, client_id), limit);
     }
 
@@ -60,11 +63,7 @@ impl QuotaTable {
     /// Whether use is counted for each user, and for each client id. Where quotas of only one shape are
     /// set, that shape decides for everybody.
     fn sharing(&self, user: &str, client_id: &str) -> (bool, bool) {
-        let mut shapes: Vec<_> =
-            self.quotas.keys().map(|(user, client)| (*user != Level::Any, *client != Level::Any)).collect();
-        shapes.sort_unstable();
-        shapes.dedup();
-        if let [shape] = shapes.as_slice() {
+        if let Some(shape) = self.shapes.first().filter(|_| self.shapes.len() == 1) {
             return *shape;
         }
         let named = |name: &str| Level::Named(name.into());

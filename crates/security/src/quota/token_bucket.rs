@@ -28,18 +28,14 @@ impl TokenBucket {
         Ok(())
     }
 
-    /// When the credit was last counted.
-    pub fn last_ms(&self) -> i64 {
-        self.updated_ms
-    }
-
     fn refill(&mut self, limit: f64, windows: Windows, now_ms: i64) {
         let burst = f64::from(windows.count) * windows.length_ms as f64 / 1000.0 * limit;
         self.tokens = burst.min(self.tokens + limit * (now_ms - self.updated_ms) as f64 / 1000.0);
         self.updated_ms = now_ms;
     }
 
-    fn wait_ms(&self, limit: f64) -> i64 {
+    /// Returns how long it takes until the credit is back at zero.
+    pub fn wait_ms(&self, limit: f64) -> i64 {
         if self.tokens < 0.0 { round(-self.tokens / limit * 1000.0) } else { 0 }
     }
 }

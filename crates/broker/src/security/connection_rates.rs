@@ -1,0 +1,137 @@
+//! Bounds on new connections a second (KIP-612).
+//!
+//! Over `max.connection.creation.rate` of the broker or of a listener, accepting slows down and nobody is
+//! refused. Over the `connection_creation_rate` of an address, its connection is held for a moment and
+//! then closed, while other addresses are served as before.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use klamm_metadata::security::ClientQuotasImage;
+use klamm_net::Accepted;
+use klamm_security::quota::{Ledger, Rate, Windows};
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+
+use crate::broker::Broker;
+use crate::environment::Place;
+use crate::limits::{QUOTA_ACCOUNTS_MAX, THROTTLED_CONNECTIONS_MAX};
+
+/// The rates of the broker and of addresses.
+pub(crate) struct ConnectionRates {
+    windows: Windows,
+    /// Quotas by address; the default has none.
+    limits: Mutex<BTreeMap<Option<IpAddr>, f64>>,
+    of_addresses: Mutex<Ledger<IpAddr, Rate>>,
+    of_broker: Mutex<Rate>,
+    held: Arc<Semaphore>,
+}
+
+impl ConnectionRates {
+    pub(super) fn new(windows: Windows) -> Self {
+        Self {
+            windows,
+            limits: Mutex::default(),
+            of_addresses: Mutex::new(Ledger::new(QUOTA_ACCOUNTS_MAX, windows.span_ms())),
+            of_broker: Mutex::default(),
+            held: Arc::new(Semaphore::new(THROTTLED_CONNECTIONS_MAX)),
+        }
+    }
+
+    pub(super) fn follow(&self, image: &ClientQuotasImage) {
+        let limits = image.iter().filter_map(|(entity, quotas)| {
+            let (_, name) = entity.0.iter().find(|(kind, _)| &**kind == "ip")?;
+            let address = name.as_deref().map(str::parse::<IpAddr>).transpose().ok()?;
+            Some((address.map(|address| address.to_canonical()), *quotas.get("connection_creation_rate")?))
+        });
+        *self.limits.lock() = limits.collect();
+    }
+
+    /// Counts a connection unless its address is over its quota; then returns how long to hold it.
+    fn count_address(&self, address: IpAddr, now_ms: i64) -> i64 {
+        let limits = self.limits.lock();
+        let Some(&limit) = limits.get(&Some(address)).or(limits.get(&None)) else { return 0 };
+        self.of_addresses.lock().charge(address, now_ms, |rate| {
+            let wait_ms = self.count(rate, limit, now_ms);
+            if wait_ms > 0 {
+                rate.add(-1.0, self.windows, now_ms);
+            }
+            wait_ms
+        })
+    }
+
+    /// Counts a connection, and returns a wait of at most one window.
+    fn count(&self, rate: &mut Rate, limit: f64, now_ms: i64) -> i64 {
+        rate.record(1.0, limit, self.windows, now_ms).min(self.windows.length_ms)
+    }
+}
+
+/// Paces the connections of one listener.
+pub(crate) struct Pacer {
+    /// The name of the listener's own bound.
+    setting: String,
+    /// False for listeners between nodes, which only their own bound slows down.
+    is_for_clients: bool,
+    rate: Rate,
+}
+
+impl Pacer {
+    pub(crate) fn new(listener: &str, is_for_clients: bool) -> Self {
+        let setting = format!("listener.name.{}.max.connection.creation.rate", listener.to_lowercase());
+        Self { setting, is_for_clients, rate: Rate::default() }
+    }
+
+    /// Waits until a connection may be served. `None` if its address connects too often.
+    pub(crate) async fn admit(&mut self, broker: &Broker, accepted: Accepted) -> Option<Accepted> {
+        let (rates, now_ms) =
+            (&broker.security.quotas.connections, broker.environment().clock.monotonic_ms());
+        let mut wait_ms = 0;
+        if self.is_for_clients {
+            if let hold_ms @ 1.. = rates.count_address(accepted.peer.ip().to_canonical(), now_ms) {
+                close_after(broker, accepted, hold_ms);
+                return None;
+            }
+            let limit = broker.config().max_connection_creation_rate;
+            wait_ms = rates.count(&mut rates.of_broker.lock(), limit.into(), now_ms);
+        }
+        if let Some(limit) = broker.layers().text(&self.setting).and_then(|text| text.trim().parse().ok()) {
+            wait_ms = wait_ms.max(rates.count(&mut self.rate, limit, now_ms));
+        }
+        if wait_ms > 0 {
+            tokio::time::sleep(Duration::from_millis(wait_ms as u64)).await;
+        }
+        Some(accepted)
+    }
+}
+
+/// Closing at once would make the client connect again at once.
+fn close_after(broker: &Broker, accepted: Accepted, hold_ms: i64) {
+    tracing::debug!(
+        "closing the connection from {}: its connection_creation_rate is exceeded",
+        accepted.peer
+    );
+    broker.connections().count_refused();
+    let Ok(place) = broker.security.quotas.connections.held.clone().try_acquire_owned() else { return };
+    broker.environment().spawn(Place::Control, move || async move {
+        tokio::time::sleep(Duration::from_millis(hold_ms as u64)).await;
+        drop((accepted, place));
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_address_has_its_own_rate_and_refused_connections_do_not_count() {
+        let rates = ConnectionRates::new(Windows::new(2, 1));
+        let [busy, named, other] = [1, 2, 3].map(|last| IpAddr::from([127, 0, 0, last]));
+        *rates.limits.lock() = [(None, 2.0), (Some(named), 5.0)].into();
+        let admitted =
+            |address, now_ms| (0..100).filter(|_| rates.count_address(address, now_ms) == 0).count();
+        assert_eq!([busy, named, other].map(|address| admitted(address, 0)), [2, 5, 2]);
+        assert_eq!(admitted(busy, 1500), 1);
+    }
+}

@@ -1,0 +1,36 @@
+//! Removing expired delegation tokens from the metadata. Logins check the expiry themselves, so this only
+//! keeps the metadata from growing.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::broker::Broker;
+use crate::environment::Place;
+
+impl Broker {
+    /// Returns the key that signs delegation tokens; `None` if they are disabled.
+    pub(crate) fn token_secret(&self) -> Option<&str> {
+        self.security.config.delegation_token_secret_key.as_deref().filter(|secret| !secret.is_empty())
+    }
+}
+
+/// Sweeps every `delegation.token.expiry.check.interval.ms`, whenever this node is the active controller.
+pub(crate) fn start(broker: &Arc<Broker>) {
+    if broker.roles.controller && broker.token_secret().is_some() {
+        let sweeping = broker.clone();
+        broker.environment().spawn(Place::Control, move || sweep_until_stopped(sweeping));
+    }
+}
+
+async fn sweep_until_stopped(broker: Arc<Broker>) {
+    let interval_ms = broker.security.config.delegation_token_expiry_check_interval_ms;
+    let interval = Duration::from_millis(interval_ms.max(1) as u64);
+    let mut stopping = broker.stopping();
+    while tokio::time::timeout(interval, stopping.wait_for(|stopping| *stopping)).await.is_err() {
+        let now_ms = broker.environment().clock.now_ms();
+        let sweep = || broker.controller().decide(move |it, _| it.remove_expired_delegation_tokens(now_ms));
+        while let Ok(count @ 1..) = sweep().await {
+            tracing::info!("removed {count} expired delegation tokens");
+        }
+    }
+}
