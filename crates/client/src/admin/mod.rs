@@ -3,42 +3,55 @@
 //! A method fails as a whole with an [`AdminError`] when no answer could be had; what the cluster refused item by
 //! item stands beside the item as a [`Refusal`].
 
+mod acls;
 mod assigned_groups;
 mod cluster;
 mod configs;
+mod delegation_tokens;
 mod groups;
 mod log_dirs;
 mod offsets;
 mod partition_leaders;
 mod partitions;
 mod quorum;
+mod quotas;
 mod reassignments;
 mod share_groups;
 mod topics;
 mod transactions;
+mod users;
 
 use std::fmt;
 use std::sync::Arc;
 
 use klamm_protocol::ErrorCode;
+pub use klamm_security::Principal;
+pub use klamm_security::acl::{
+    Acl, Operation as AclOperation, PatternType, Permission, ResourceType as AclResourceType,
+};
+pub use klamm_security::sasl::scram::Hash as ScramMechanism;
 
+pub use self::acls::{AclFilter, PatternFilter};
 pub use self::cluster::{
     ClusterDescription, ClusterNode, ElectionType, FeatureUpgrade, Features, ProducerState,
 };
 pub use self::configs::{
     AlterConfig, ConfigChange, ConfigEntry, ConfigResource, ConfigSource, ConfigSynonym, ResourceType,
 };
+pub use self::delegation_tokens::{DelegationToken, NewDelegationToken};
 pub use self::groups::{GroupDescription, GroupListing, GroupMember, GroupOffset};
 pub use self::log_dirs::{LogDir, LogDirReplica};
 pub use self::offsets::{ListedOffset, OffsetSpec};
 pub use self::partitions::PartitionDescription;
 pub use self::quorum::{Quorum, QuorumReplica};
+pub use self::quotas::{QuotaEntity, QuotaName};
 pub use self::reassignments::Reassignment;
 pub use self::share_groups::ShareGroupOffset;
 pub use self::topics::{CreatedTopic, NewPartitions, NewTopic};
 pub use self::transactions::{
     OpenTransaction, TransactionDescription, TransactionFilter, TransactionListing,
 };
+pub use self::users::ScramCredentialInfo;
 use crate::cluster::Cluster;
 use crate::config::AdminConfig;
 use crate::error::RequestError;
@@ -94,6 +107,11 @@ impl AdminError {
         Self::Refused { what: what.into(), refusal }
     }
 
+    /// `Ok` unless the cluster has refused `what`.
+    fn check(what: &str, code: ErrorCode, message: Option<&str>) -> Result<(), Self> {
+        Refusal::check(code, message).map_err(|refusal| Self::refused(what, refusal))
+    }
+
     fn is_retriable(&self) -> bool {
         match self {
             Self::Request(error) => error.is_retriable(),
@@ -135,4 +153,9 @@ impl fmt::Debug for Admin {
 
 fn owned(text: Option<std::borrow::Cow<'_, str>>) -> Option<String> {
     text.map(std::borrow::Cow::into_owned)
+}
+
+/// Returns the first error of a response's items. A node that is not the controller refuses them all.
+fn first_error(mut codes: impl Iterator<Item = ErrorCode>) -> ErrorCode {
+    codes.find(|code| code.is_error()).unwrap_or(ErrorCode::NONE)
 }

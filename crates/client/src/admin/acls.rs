@@ -1,0 +1,176 @@
+//! Creating, listing and deleting ACLs.
+
+use klamm_protocol::ErrorCode;
+use klamm_protocol::messages::create_acls_request::AclCreation;
+use klamm_protocol::messages::delete_acls_request::DeleteAclsFilter;
+use klamm_protocol::messages::delete_acls_response::DeleteAclsMatchingAcl;
+use klamm_protocol::messages::{
+    AccessControlEntryRecord, CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest,
+};
+
+use super::{
+    Acl, AclOperation, AclResourceType, Admin, AdminError, Outcomes, PatternType, Permission, Principal,
+    Refusal, first_error,
+};
+
+/// The code of a filter's field that takes every value.
+const ANY: i8 = 1;
+/// The code of [`PatternFilter::Match`].
+const MATCH: i8 = 2;
+const SUBJECT: &str = "the ACLs";
+
+/// Selects ACLs. A field that is `None` takes every value, so the default selects all.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct AclFilter {
+    /// The type of resource.
+    pub resource_type: Option<AclResourceType>,
+    /// The resource's name.
+    pub resource_name: Option<String>,
+    /// How the name is compared.
+    pub pattern: PatternFilter,
+    /// The principal as the ACL has it: `User:*` selects only the ACLs for all users.
+    pub principal: Option<Principal>,
+    /// The host as the ACL has it.
+    pub host: Option<String>,
+    /// The operation.
+    pub operation: Option<AclOperation>,
+    /// Whether the ACL allows or denies.
+    pub permission: Option<Permission>,
+}
+
+/// How an [`AclFilter`] compares names.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum PatternFilter {
+    /// ACLs with exactly this name, literal or prefixed.
+    #[default]
+    Any,
+    /// ACLs that apply to the resource of this name: by its name, by a prefix, or by `*`.
+    Match,
+    /// ACLs with exactly this name and pattern type.
+    Only(PatternType),
+}
+
+/// The filter that selects exactly one ACL.
+impl From<&Acl> for AclFilter {
+    fn from(acl: &Acl) -> Self {
+        Self {
+            resource_type: Some(acl.resource_type),
+            resource_name: Some(acl.resource_name.to_string()),
+            pattern: PatternFilter::Only(acl.pattern_type),
+            principal: Some(acl.principal.clone()),
+            host: Some(acl.host.to_string()),
+            operation: Some(acl.operation),
+            permission: Some(acl.permission),
+        }
+    }
+}
+
+impl AclFilter {
+    fn to_wire(&self) -> DeleteAclsFilter<'static> {
+        DeleteAclsFilter {
+            resource_type_filter: self.resource_type.map_or(ANY, AclResourceType::code),
+            resource_name_filter: self.resource_name.clone().map(Into::into),
+            pattern_type_filter: match self.pattern {
+                PatternFilter::Any => ANY,
+                PatternFilter::Match => MATCH,
+                PatternFilter::Only(pattern) => pattern.code(),
+            },
+            principal_filter: self.principal.as_ref().map(|principal| principal.to_string().into()),
+            host_filter: self.host.clone().map(Into::into),
+            operation: self.operation.map_or(ANY, AclOperation::code),
+            permission_type: self.permission.map_or(ANY, Permission::code),
+        }
+    }
+}
+
+impl Admin {
+    /// Creates ACLs. One that exists already counts as created.
+    pub async fn create_acls(&self, acls: &[Acl]) -> Result<Outcomes<Acl, ()>, AdminError> {
+        let request = CreateAclsRequest { creations: acls.iter().map(creation).collect() };
+        let call = self
+            .cluster
+            .call_controller(&request, |it| first_error(it.results.iter().map(|it| it.error_code)));
+        let results =
+            call.await?.results.into_iter().map(|it| Refusal::check(it.error_code, it.error_message));
+        Ok(acls.iter().cloned().zip(results).collect())
+    }
+
+    /// Returns the ACLs that a filter selects.
+    pub async fn describe_acls(&self, filter: &AclFilter) -> Result<Vec<Acl>, AdminError> {
+        let filter = filter.to_wire();
+        let request = DescribeAclsRequest {
+            resource_type_filter: filter.resource_type_filter,
+            resource_name_filter: filter.resource_name_filter,
+            pattern_type_filter: filter.pattern_type_filter,
+            principal_filter: filter.principal_filter,
+            host_filter: filter.host_filter,
+            operation: filter.operation,
+            permission_type: filter.permission_type,
+        };
+        let response = self.cluster.call_broker_or_controller(&request, |it| it.error_code).await?;
+        AdminError::check(SUBJECT, response.error_code, response.error_message.as_deref())?;
+        let records = response.resources.into_iter().flat_map(|resource| {
+            resource.acls.into_iter().map(move |acl| AccessControlEntryRecord {
+                resource_type: resource.resource_type,
+                resource_name: resource.resource_name.clone(),
+                pattern_type: resource.pattern_type,
+                principal: acl.principal,
+                host: acl.host,
+                operation: acl.operation,
+                permission_type: acl.permission_type,
+                ..Default::default()
+            })
+        });
+        records
+            .map(|record| known(&record).map_err(|refusal| AdminError::refused(SUBJECT, refusal)))
+            .collect()
+    }
+
+    /// Deletes the ACLs that each filter selects, and returns them.
+    pub async fn delete_acls(
+        &self,
+        filters: &[AclFilter],
+    ) -> Result<Outcomes<AclFilter, Vec<Acl>>, AdminError> {
+        let request = DeleteAclsRequest { filters: filters.iter().map(AclFilter::to_wire).collect() };
+        let call = self
+            .cluster
+            .call_controller(&request, |it| first_error(it.filter_results.iter().map(|it| it.error_code)));
+        let results = call.await?.filter_results.into_iter().map(|result| {
+            Refusal::check(result.error_code, result.error_message)?;
+            result.matching_acls.into_iter().map(deleted).collect()
+        });
+        Ok(filters.iter().cloned().zip(results).collect())
+    }
+}
+
+fn creation(acl: &Acl) -> AclCreation<'static> {
+    AclCreation {
+        resource_type: acl.resource_type.code(),
+        resource_name: acl.resource_name.to_string().into(),
+        resource_pattern_type: acl.pattern_type.code(),
+        principal: acl.principal.to_string().into(),
+        host: acl.host.to_string().into(),
+        operation: acl.operation.code(),
+        permission_type: acl.permission.code(),
+    }
+}
+
+fn deleted(acl: DeleteAclsMatchingAcl<'_>) -> Result<Acl, Refusal> {
+    Refusal::check(acl.error_code, acl.error_message)?;
+    known(&AccessControlEntryRecord {
+        resource_type: acl.resource_type,
+        resource_name: acl.resource_name,
+        pattern_type: acl.pattern_type,
+        principal: acl.principal,
+        host: acl.host,
+        operation: acl.operation,
+        permission_type: acl.permission_type,
+        ..Default::default()
+    })
+}
+
+/// A newer cluster may have ACLs that this client has no words for. A list without them would mislead.
+fn known(record: &AccessControlEntryRecord<'_>) -> Result<Acl, Refusal> {
+    Acl::from_record(record)
+        .map_err(|error| Refusal { code: ErrorCode::UNSUPPORTED_VERSION, message: Some(error.to_string()) })
+}
