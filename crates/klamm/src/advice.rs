@@ -38,6 +38,19 @@ pub(crate) fn explain(refusal: &Refusal) -> String {
             "{refusal}; groups need the topic __consumer_offsets, and that as many brokers as \
              offsets.topic.replication.factor in the brokers' files says, which is 3 if they do not set it"
         ),
+        (
+            None,
+            ErrorCode::TOPIC_AUTHORIZATION_FAILED
+            | ErrorCode::GROUP_AUTHORIZATION_FAILED
+            | ErrorCode::CLUSTER_AUTHORIZATION_FAILED
+            | ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED
+            | ErrorCode::DELEGATION_TOKEN_AUTHORIZATION_FAILED,
+        ) => {
+            format!(
+                "{}: the cluster's ACLs do not allow it; its audit log names the missing right",
+                refusal.code
+            )
+        }
         (None, _) => refusal.to_string(),
     }
 }
@@ -59,6 +72,13 @@ fn advice(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::NON_EMPTY_GROUP | ErrorCode::UNKNOWN_MEMBER_ID => Some(
             "the group has members; stop its consumers first (klamm group describe --members shows them)",
         ),
+        ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED => {
+            Some("tokens are disabled; set delegation.token.secret.key on every node")
+        }
+        ErrorCode::DELEGATION_TOKEN_REQUEST_NOT_ALLOWED => {
+            Some("log in with a password or a certificate, not anonymously or with a token")
+        }
+        ErrorCode::DELEGATION_TOKEN_OWNER_MISMATCH => Some("only its owner and its renewers may change it"),
         _ => None,
     }
 }

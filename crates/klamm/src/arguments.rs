@@ -1,5 +1,18 @@
 //! Arguments that several commands take in the same form.
 
+use klamm_client::Principal;
+
+/// `User:alice`, or just `alice`.
+pub(crate) fn principal(text: &str) -> Result<Principal, String> {
+    let principal = text.parse().unwrap_or_else(|_| Principal::user(text));
+    let is_misspelt =
+        principal.kind.eq_ignore_ascii_case(Principal::USER) && *principal.kind != *Principal::USER;
+    match principal.name.is_empty() || is_misspelt {
+        true => Err("expected a principal, as User:alice".to_owned()),
+        false => Ok(principal),
+    }
+}
+
 /// `key=value`; the value may be empty and may hold more `=`.
 pub(crate) fn key_value(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {

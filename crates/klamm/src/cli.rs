@@ -2,6 +2,7 @@
 
 use clap::{ArgAction, Parser, Subcommand};
 
+use crate::acl::AclCommand;
 use crate::broker::BrokerCommand;
 use crate::cluster::ClusterCommand;
 use crate::completions::{CompleteNames, Completions};
@@ -13,11 +14,14 @@ use crate::log::LogCommand;
 use crate::partition::PartitionCommand;
 use crate::produce::Produce;
 use crate::quorum::QuorumCommand;
+use crate::quota::QuotaCommand;
 use crate::random_uuid::RandomUuid;
 use crate::settings::Settings;
 use crate::start::Start;
+use crate::token::TokenCommand;
 use crate::topic::TopicCommand;
 use crate::transaction::TransactionCommand;
+use crate::user::UserCommand;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -60,6 +64,14 @@ pub(crate) enum Command {
     Transaction(TransactionCommand),
     #[command(subcommand)]
     Config(ConfigCommand),
+    #[command(subcommand)]
+    User(UserCommand),
+    #[command(subcommand)]
+    Acl(AclCommand),
+    #[command(subcommand)]
+    Quota(QuotaCommand),
+    #[command(subcommand)]
+    Token(TokenCommand),
     #[command(subcommand)]
     Cluster(ClusterCommand),
     #[command(subcommand)]

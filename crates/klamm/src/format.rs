@@ -3,13 +3,17 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use klamm_broker::{FormatOptions, FormattedDirectory, InitialController, InitialControllers, format};
+use klamm_broker::environment::{Random, SystemRandom};
+use klamm_broker::{
+    FormatOptions, FormattedDirectory, InitialController, InitialControllers, format_with_users,
+};
 use klamm_config::load::{Options, load};
+use klamm_security::InitialUser;
 use serde_json::{Value, json};
 
 use crate::arguments::key_value;
 use crate::environment;
-use crate::failure::Failure;
+use crate::failure::{Context, Failure};
 use crate::output::Output;
 use crate::random_uuid::random_uuid;
 use crate::start::all_problems;
@@ -71,6 +75,10 @@ pub(crate) struct Format {
     #[arg(short, long, value_name = "NAME=LEVEL", value_parser = feature_level)]
     feature: Vec<(String, i16)>,
 
+    /// A SCRAM user that the cluster begins with, as 'SCRAM-SHA-256=[name=admin,password=secret]'; @FILE reads one from each line
+    #[arg(short = 'S', long, value_name = "USER")]
+    add_scram: Vec<String>,
+
     /// Leave folders that are formatted as they are
     #[arg(short = 'g', long)]
     ignore_formatted: bool,
@@ -85,9 +93,9 @@ impl Format {
         let options =
             Options { file: Some(self.config.clone()), set: self.set.clone(), ..Options::default() };
         let loaded = load(&options).map_err(all_problems)?;
-        let options = self.options();
+        let (options, users) = (self.options(), self.users()?);
         let (environment, threads) = environment::start(1)?;
-        let formatted = format(&environment, &loaded.node, &options);
+        let formatted = format_with_users(&environment, &loaded.node, &options, &users);
         threads.stop();
         let formatted = formatted.map_err(|error| Failure::new(error.to_string()))?;
         self.print(&options.cluster_id, &formatted)
@@ -101,6 +109,25 @@ impl Format {
             features: self.feature.iter().cloned().collect(),
             ignore_formatted: self.ignore_formatted,
         }
+    }
+
+    /// These are parsed here, because the parser of the command line would quote a password in its error.
+    fn users(&self) -> Result<Vec<InitialUser>, Failure> {
+        let mut users = Vec::new();
+        for argument in &self.add_scram {
+            let lines = match argument.strip_prefix('@') {
+                Some(path) => klamm_config::text::read_file(path.as_ref()).context(|| path.to_owned())?,
+                None => argument.clone(),
+            };
+            for line in lines.lines().filter(|line| !line.trim().is_empty()) {
+                let user = InitialUser::parse(line, &SystemRandom.next_u128().to_be_bytes());
+                let number = users.len() + 1;
+                users.push(
+                    user.map_err(|error| Failure::usage(format!("--add-scram, user {number}: {error}")))?,
+                );
+            }
+        }
+        Ok(users)
     }
 
     fn controllers(&self) -> InitialControllers {

@@ -1,4 +1,4 @@
-//! The log: to standard error, warnings only unless asked for more.
+//! The log: to standard error, warnings and refusals of the authorizer unless asked for more.
 
 use std::io::{self, IsTerminal};
 use std::sync::{Arc, OnceLock};
@@ -11,8 +11,10 @@ static LEVEL: OnceLock<Arc<LogLevel>> = OnceLock::new();
 
 /// `RUST_LOG` decides where it is set, otherwise the number of `--verbose`.
 pub(crate) fn start(verbose: u8) {
+    let from_environment = EnvFilter::try_from_default_env().ok();
+    let level = from_environment.as_ref().and_then(EnvFilter::max_level_hint).unwrap_or(level_of(verbose));
     let log = tracing_subscriber::fmt()
-        .with_env_filter(filter(verbose))
+        .with_env_filter(from_environment.unwrap_or_else(|| with_audit(level)))
         .with_writer(io::stderr)
         .with_ansi(io::stderr().is_terminal())
         .with_target(verbose > 1)
@@ -21,11 +23,11 @@ pub(crate) fn start(verbose: u8) {
     log.init();
     LEVEL.get_or_init(|| {
         let change = move |level: LevelFilter| {
-            if let Err(error) = filter.reload(EnvFilter::new(level.to_string())) {
+            if let Err(error) = filter.reload(with_audit(level)) {
                 tracing::error!("the level of the log does not change: {error}");
             }
         };
-        Arc::new(LogLevel::new(LevelFilter::current(), change))
+        Arc::new(LogLevel::new(level, change))
     });
 }
 
@@ -34,12 +36,16 @@ pub(crate) fn level() -> Arc<LogLevel> {
     LEVEL.get().cloned().unwrap_or_default()
 }
 
-fn filter(verbose: u8) -> EnvFilter {
-    let level = match verbose {
-        0 => "warn",
-        1 => "info",
-        2 => "debug",
-        _ => "trace",
-    };
-    EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(level))
+fn level_of(verbose: u8) -> LevelFilter {
+    match verbose {
+        0 => LevelFilter::WARN,
+        1 => LevelFilter::INFO,
+        2 => LevelFilter::DEBUG,
+        _ => LevelFilter::TRACE,
+    }
+}
+
+/// No level turns the audit log off, since clients can set the level.
+fn with_audit(level: LevelFilter) -> EnvFilter {
+    EnvFilter::new(format!("{level},klamm::audit={}", level.max(LevelFilter::INFO)))
 }

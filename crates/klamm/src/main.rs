@@ -4,6 +4,7 @@
 //! `klamm-client`, of files from `klamm-log`, of settings from `klamm-config`. Whatever turns input into records, records into output
 //! or facts into a plan is a pure function with a table of cases beside it.
 
+mod acl;
 mod advice;
 mod arguments;
 mod base64;
@@ -29,15 +30,18 @@ mod printable;
 mod produce;
 mod progress_line;
 mod quorum;
+mod quota;
 mod random_uuid;
 mod settings;
 mod signals;
 mod start;
 mod table;
 mod time;
+mod token;
 mod topic;
 mod transaction;
 mod units;
+mod user;
 
 use std::future::Future;
 use std::pin::pin;
@@ -78,6 +82,10 @@ fn run(command: &Command, verbose: u8) -> Result<(), Failure> {
         Command::Group(command) => block_on(noting_delay(command.run())),
         Command::Transaction(command) => block_on(noting_delay(command.run())),
         Command::Config(command) => block_on(noting_delay(command.run())),
+        Command::User(command) => block_on(noting_delay(command.run())),
+        Command::Acl(command) => block_on(noting_delay(command.run())),
+        Command::Quota(command) => block_on(noting_delay(command.run())),
+        Command::Token(command) => block_on(noting_delay(command.run())),
         Command::Cluster(command) => command.run(verbose),
         Command::Quorum(command) => block_on(noting_delay(command.run())),
         Command::Partition(command) => block_on(command.run()),

@@ -9,7 +9,8 @@ mod config;
 use std::ffi::OsString;
 
 /// A command whose action Kafka gives as a flag.
-const ACTIONS: [(&str, &[&str]); 2] = [
+const ACTIONS: [(&str, &[&str]); 3] = [
+    ("acl", &["add", "list", "remove"]),
     ("topic", &["create", "list", "describe", "alter", "delete"]),
     ("group", &["list", "describe", "delete", "reset-offsets", "delete-offsets"]),
 ];

@@ -1,0 +1,37 @@
+//! `klamm acl add`.
+
+use clap::Args;
+
+use super::list::print;
+use super::rules::Rules;
+use crate::advice::sort_out;
+use crate::connection::Connection;
+use crate::failure::Failure;
+use crate::output::Output;
+
+/// Add ACLs: each operation on each resource for each principal
+#[derive(Args, Debug)]
+pub(crate) struct Add {
+    #[command(flatten)]
+    rules: Rules,
+
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    connection: Connection,
+}
+
+impl Add {
+    pub(super) async fn run(&self, output: &mut Output) -> Result<(), Failure> {
+        let acls = self.rules.acls()?;
+        let outcomes = self.connection.admin()?.create_acls(&acls).await?;
+        let (added, result) =
+            sort_out(outcomes, |acl| format!("{} on {}", acl.operation.name(), acl.resource_name));
+        if !added.is_empty() {
+            print(output, added.iter().map(|(acl, ())| acl), self.json)?;
+        }
+        result
+    }
+}
