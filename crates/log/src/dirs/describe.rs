@@ -43,7 +43,7 @@ impl LogDirs {
     /// All directories and their replicas.
     pub fn describe(&self) -> Vec<DirectoryDescription> {
         let current = self.replicas();
-        let futures: Vec<_> = self.futures.read().iter().map(|(p, f)| (p.clone(), f.clone())).collect();
+        let futures = self.futures();
         let describe = |directory: &Arc<super::LogDirectory>| {
             let is_here =
                 |(_, replica): &&(TopicPartition, Replica)| Arc::ptr_eq(&replica.directory, directory);

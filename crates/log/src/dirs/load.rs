@@ -73,7 +73,7 @@ impl LogDirs {
     /// Loads every partition folder; removes those that wait for deletion. From now on a stop counts as unclean until
     /// [`close`](Self::close). A folder that cannot be loaded is reported and does not keep the others from it.
     pub fn load(&self, loading: &Loading<'_>) -> Result<LoadReport, StorageError> {
-        self.reserved.write().insert(loading.except.clone());
+        self.contents.write().reserved.insert(loading.except.clone());
         let mut folders = Vec::new();
         for directory in self.online() {
             let found = self.folders_of(directory, loading.except);
@@ -111,7 +111,7 @@ impl LogDirs {
                 topic_id: topic_id.map(|metadata| metadata.topic_id),
                 path: folder.path.clone(),
             };
-            self.failed.write().insert(folder.partition.clone(), failed);
+            self.contents.write().failed.insert(folder.partition.clone(), failed);
         }
     }
 
@@ -242,7 +242,7 @@ impl LogDirs {
     }
 
     fn add_future(&self, partition: &TopicPartition, replica: Replica) -> Option<Replica> {
-        let mut futures = self.futures.write();
+        let futures = &mut self.contents.write().futures;
         if let Some(known) = futures.get_mut(partition) {
             return Some(keep_better(known, replica));
         }

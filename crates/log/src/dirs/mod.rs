@@ -70,6 +70,43 @@ pub struct FailedReplica {
     path: PathBuf,
 }
 
+/// The logs in all directories, by the part that they play.
+#[derive(Debug, Default)]
+struct Contents {
+    replicas: BTreeMap<TopicPartition, Replica>,
+    /// Replicas being filled to replace the current one in another directory.
+    futures: BTreeMap<TopicPartition, Replica>,
+    /// Replicas of other topics that have, or had, the same name as one in `replicas`.
+    namesakes: BTreeMap<TopicPartition, Vec<Replica>>,
+    /// Partitions whose folder could not be loaded.
+    failed: BTreeMap<TopicPartition, FailedReplica>,
+    /// Logs that are opened separately from the partitions: the metadata log.
+    separate: BTreeMap<TopicPartition, Separate>,
+    /// The names of such logs, also if they are in other directories than these.
+    reserved: BTreeSet<TopicPartition>,
+}
+
+impl Contents {
+    /// Refuses a name that has a log, is reserved, or has a folder that could not be loaded.
+    fn check_unused(&self, partition: &TopicPartition) -> Result<(), CreateError> {
+        if let Some(replica) = self.replicas.get(partition) {
+            let (partition, path) = (partition.clone(), replica.directory.path().to_owned());
+            return Err(CreateError::Exists { partition, path });
+        }
+        if self.reserved.contains(partition) {
+            return Err(CreateError::Reserved(partition.clone()));
+        }
+        match self.failed.get(partition) {
+            Some(failed) => Err(CreateError::Failed { path: failed.path.clone() }),
+            None => Ok(()),
+        }
+    }
+}
+
+fn listed(replicas: &BTreeMap<TopicPartition, Replica>) -> Vec<(TopicPartition, Replica)> {
+    replicas.iter().map(|(partition, replica)| (partition.clone(), replica.clone())).collect()
+}
+
 /// All log directories of a node.
 #[derive(Debug)]
 pub struct LogDirs {
@@ -80,23 +117,13 @@ pub struct LogDirs {
     failure_listener: FailureListener,
     /// The paths of those that take no new replicas (KIP-1066).
     cordoned: RwLock<BTreeSet<PathBuf>>,
-    replicas: RwLock<BTreeMap<TopicPartition, Replica>>,
-    /// Replicas being filled to replace the current one in another directory.
-    futures: RwLock<BTreeMap<TopicPartition, Replica>>,
-    /// Logs that are opened and used by others than those who load partitions, and their directories.
-    separate: RwLock<BTreeMap<TopicPartition, Separate>>,
-    /// Names that are left to such logs, in whichever directories those are.
-    reserved: RwLock<BTreeSet<TopicPartition>>,
-    /// Partitions whose folder is there and could not be loaded.
-    failed: RwLock<BTreeMap<TopicPartition, FailedReplica>>,
-    /// Replicas of other topics than those in `replicas`, under the same names. Locked before `replicas`.
-    namesakes: RwLock<BTreeMap<TopicPartition, Vec<Replica>>>,
+    contents: RwLock<Contents>,
     /// Folders that were renamed for deletion, and when they go.
     deleted: Mutex<Vec<(i64, Arc<Log>)>>,
     /// Tells folders of one partition apart.
     folders_made: AtomicU64,
-    /// Held by whoever takes a log out of `replicas` or `futures`, or begins or finishes a move, from looking at the two maps until both are
-    /// as they are to be. A log that is out of them is nobody else's. Locked before the maps, and not while whole logs are copied or synced.
+    /// Held while a move begins or ends, or a replica is removed. The end of a move writes to the disk, and look-ups in
+    /// `contents` must not wait for that. Locked before `contents`.
     changing: Mutex<()>,
 }
 
@@ -184,12 +211,7 @@ impl LogDirs {
             directories,
             failure_listener: FailureListener::default(),
             cordoned: RwLock::default(),
-            replicas: RwLock::default(),
-            futures: RwLock::default(),
-            namesakes: RwLock::default(),
-            separate: RwLock::default(),
-            reserved: RwLock::default(),
-            failed: RwLock::default(),
+            contents: RwLock::default(),
             deleted: Mutex::default(),
             folders_made: AtomicU64::new(0),
             changing: Mutex::default(),
@@ -246,22 +268,22 @@ impl LogDirs {
 
     /// The partition's replica.
     pub fn get(&self, partition: &TopicPartition) -> Option<Replica> {
-        self.replicas.read().get(partition).cloned()
+        self.contents.read().replicas.get(partition).cloned()
     }
 
     /// The replica that is being filled to replace the current one.
     pub fn future(&self, partition: &TopicPartition) -> Option<Replica> {
-        self.futures.read().get(partition).cloned()
+        self.contents.read().futures.get(partition).cloned()
     }
 
     /// All replicas that are being filled to replace others.
     pub fn futures(&self) -> Vec<(TopicPartition, Replica)> {
-        self.futures.read().iter().map(|(partition, future)| (partition.clone(), future.clone())).collect()
+        listed(&self.contents.read().futures)
     }
 
     /// All replicas, by partition.
     pub fn replicas(&self) -> Vec<(TopicPartition, Replica)> {
-        self.replicas.read().iter().map(|(partition, replica)| (partition.clone(), replica.clone())).collect()
+        listed(&self.contents.read().replicas)
     }
 
     /// Makes a partition's folder, in the directory with this id or in the one with the fewest partitions. Nothing but the
@@ -277,12 +299,8 @@ impl LogDirs {
         if self.get(partition).is_none() {
             self.set_namesakes_aside(|name| name == partition, now_ms);
         }
-        let mut replicas = self.replicas.write();
-        if let Some(replica) = replicas.get(partition) {
-            let (partition, path) = (partition.clone(), replica.directory.path().to_owned());
-            return Err(CreateError::Exists { partition, path });
-        }
-        self.check_unused(partition)?;
+        let mut contents = self.contents.write();
+        contents.check_unused(partition)?;
         let directory = match directory {
             Some(id) => self.online().find(|directory| directory.id() == Some(id)),
             None => self.choose_directory(),
@@ -290,7 +308,7 @@ impl LogDirs {
         let directory = Arc::clone(directory.ok_or(CreateError::NoDirectory)?);
         let name = folder_name(partition, FolderKind::Current, 0);
         let replica = self.make_folder(directory, &name, topic_id, config, 0, now_ms)?;
-        replicas.insert(partition.clone(), replica.clone());
+        contents.replicas.insert(partition.clone(), replica.clone());
         Ok(replica)
     }
 
@@ -316,20 +334,9 @@ impl LogDirs {
         self.cordoned.read().contains(directory.path())
     }
 
-    /// Refuses names whose folder is somebody else's, or could not be loaded.
-    fn check_unused(&self, partition: &TopicPartition) -> Result<(), CreateError> {
-        if self.reserved.read().contains(partition) {
-            return Err(CreateError::Reserved(partition.clone()));
-        }
-        match self.failed.read().get(partition) {
-            Some(failed) => Err(CreateError::Failed { path: failed.path.clone() }),
-            None => Ok(()),
-        }
-    }
-
     /// The partition's folder that could not be loaded, if that is so.
     pub fn failed(&self, partition: &TopicPartition) -> Option<FailedReplica> {
-        self.failed.read().get(partition).cloned()
+        self.contents.read().failed.get(partition).cloned()
     }
 
     fn make_folder(
@@ -377,7 +384,7 @@ impl LogDirs {
 
     /// Gives a replica that has none, or lost it, its topic's id, in its folder as well.
     pub fn assign_topic_id(&self, partition: &TopicPartition, topic_id: Uuid) -> Result<(), StorageError> {
-        let mut replicas = self.replicas.write();
+        let replicas = &mut self.contents.write().replicas;
         let is_known = |replica: &Replica| replica.topic_id.is_some_and(|id| id != Uuid::ZERO);
         let Some(replica) = replicas.get_mut(partition).filter(|replica| !is_known(replica)) else {
             return Ok(());
@@ -413,8 +420,8 @@ impl LogDirs {
         directory.checkpoints().lower_recovery_point(&*self.disk, partition, log.log_end_offset())?;
         let log = Arc::new(log);
         let separate = Separate { log: Arc::clone(&log), directory: Arc::clone(directory) };
-        self.reserved.write().insert(partition.clone());
-        self.separate.write().insert(partition.clone(), separate);
+        self.contents.write().reserved.insert(partition.clone());
+        self.contents.write().separate.insert(partition.clone(), separate);
         Ok((log, report))
     }
 

@@ -82,7 +82,7 @@ impl LogDirs {
         if earlier.is_some_and(|future| Arc::ptr_eq(&future.directory, &target)) {
             return Ok(true);
         }
-        let earlier = self.futures.write().remove(partition);
+        let earlier = self.contents.write().futures.remove(partition);
         earlier.map_or(Ok(()), |earlier| self.retire(partition, &earlier, now_ms))?;
         if Arc::ptr_eq(&current.directory, &target) {
             return Ok(false);
@@ -92,7 +92,7 @@ impl LogDirs {
         let start = current.log.log_start_offset();
         let future =
             self.make_folder(target, &name, current.topic_id, current.log.config(), start, now_ms)?;
-        self.futures.write().insert(partition.clone(), future);
+        self.contents.write().futures.insert(partition.clone(), future);
         // A tombstone that is not copied yet must not go as long as what it deletes is in the copy.
         current.log.interrupt_compaction();
         Ok(true)
@@ -102,7 +102,7 @@ impl LogDirs {
     pub fn cancel_move(&self, partition: &TopicPartition, now_ms: i64) -> Result<bool, StorageError> {
         let removed = {
             let _changing = self.changing.lock();
-            self.futures.write().remove(partition)
+            self.contents.write().futures.remove(partition)
         };
         match &removed {
             Some(future) => self.retire(partition, future, now_ms).map(|()| true),
@@ -115,7 +115,7 @@ impl LogDirs {
         let removed = {
             let _changing = self.changing.lock();
             let is_under_way = self.check_under_way(moving).is_ok();
-            is_under_way.then(|| self.futures.write().remove(&moving.partition)).flatten()
+            is_under_way.then(|| self.contents.write().futures.remove(&moving.partition)).flatten()
         };
         removed.map_or(Ok(()), |future| self.retire(&moving.partition, &future, now_ms))
     }
@@ -168,8 +168,9 @@ impl LogDirs {
         let name = folder_name(partition, FolderKind::Current, 0);
         self.on(&future.directory, future.log.rename(&future.directory.path().join(name)))?;
         self.on(&future.directory, future.log.sync_names())?;
-        self.replicas.write().insert(partition.clone(), future.clone());
-        self.futures.write().remove(partition);
+        let mut contents = self.contents.write();
+        contents.replicas.insert(partition.clone(), future.clone());
+        contents.futures.remove(partition);
         Ok(())
     }
 

@@ -5,27 +5,26 @@
 
 use klamm_protocol::Uuid;
 
-use super::{LogDirs, Replica};
+use super::{Contents, LogDirs, Replica};
 use crate::names::TopicPartition;
 
 impl LogDirs {
     /// Makes this topic's replica the partition's, if loading found one. The one that was it so far is kept beside it.
     pub fn choose(&self, partition: &TopicPartition, topic_id: Uuid) {
         let _changing = self.changing.lock();
-        let mut namesakes = self.namesakes.write();
+        let Contents { replicas, namesakes, .. } = &mut *self.contents.write();
         let Some(others) = namesakes.get_mut(partition) else { return };
         let chosen = others.iter().position(|other| other.topic_id == Some(topic_id));
         if let Some(chosen) = chosen.map(|index| others.swap_remove(index)) {
-            others.extend(self.replicas.write().insert(partition.clone(), chosen));
+            others.extend(replicas.insert(partition.clone(), chosen));
         }
     }
 
     /// Gives those that were not chosen Kafka's `-stray` names, under which they are never loaded and never removed. What the disk refuses
     /// stays for the next start.
     pub fn set_namesakes_aside(&self, is_meant: impl Fn(&TopicPartition) -> bool, now_ms: i64) {
-        let mut namesakes = self.namesakes.write();
-        let meant: Vec<_> = namesakes.extract_if(.., |partition, _| is_meant(partition)).collect();
-        drop(namesakes);
+        let meant: Vec<_> =
+            self.contents.write().namesakes.extract_if(.., |partition, _| is_meant(partition)).collect();
         for (partition, others) in meant {
             for other in others.iter().filter(|other| other.directory.is_online()) {
                 let dir = other.log.dir();
@@ -42,8 +41,7 @@ impl LogDirs {
 
     /// Takes a replica in that was loaded. Of two copies of one topic's replica the one that is not needed is returned.
     pub(super) fn add_replica(&self, partition: &TopicPartition, replica: Replica) -> Option<Replica> {
-        let mut namesakes = self.namesakes.write();
-        let mut replicas = self.replicas.write();
+        let Contents { replicas, namesakes, .. } = &mut *self.contents.write();
         let mut known =
             replicas.get_mut(partition).into_iter().chain(namesakes.get_mut(partition).into_iter().flatten());
         if let Some(known) = known.find(|known| known.topic_id == replica.topic_id) {

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use klamm_protocol::Uuid;
-use parking_lot::RwLock;
 
 use super::{FailedReplica, LogDirectory, LogDirs, Replica};
 use crate::error::StorageError;
@@ -45,14 +44,16 @@ impl LogDirs {
     ) -> Result<Vec<Arc<LogDirectory>>, StorageError> {
         let found = {
             let _changing = self.changing.lock();
-            [&self.replicas, &self.futures].map(|replicas| replicas.write().remove(partition))
+            let mut contents = self.contents.write();
+            [contents.replicas.remove(partition), contents.futures.remove(partition)]
         };
         let mut directories = Vec::new();
         for replica in found.into_iter().flatten() {
             self.retire(partition, &replica, now_ms)?;
             directories.push(replica.directory);
         }
-        if let Some(failed) = self.failed.write().remove(partition) {
+        let failed = self.contents.write().failed.remove(partition);
+        if let Some(failed) = failed {
             self.rename_failed(partition, &failed, FolderKind::Deleted, now_ms)?;
             directories.push(failed.directory);
         }
@@ -82,7 +83,8 @@ impl LogDirs {
         topic_id: Option<Uuid>,
         now_ms: i64,
     ) -> Result<bool, StorageError> {
-        let failed = remove_if(&self.failed, partition, |failed| failed.topic_id == topic_id);
+        let failed =
+            remove_if(&mut self.contents.write().failed, partition, |failed| failed.topic_id == topic_id);
         if let Some(failed) = failed {
             self.rename_failed(partition, &failed, FolderKind::Stray, now_ms)?;
             self.forget(&[failed.directory], |name| name == partition)?;
@@ -90,9 +92,11 @@ impl LogDirs {
         }
         let (replica, future) = {
             let _changing = self.changing.lock();
-            let replica = remove_if(&self.replicas, partition, |replica| replica.topic_id == topic_id);
+            let mut contents = self.contents.write();
+            let replica =
+                remove_if(&mut contents.replicas, partition, |replica| replica.topic_id == topic_id);
             let Some(replica) = replica else { return Ok(false) };
-            (replica, self.futures.write().remove(partition))
+            (replica, contents.futures.remove(partition))
         };
         future.map_or(Ok(()), |future| self.retire(partition, &future, now_ms))?;
         self.keep_as_stray(partition, &replica, now_ms)?;
@@ -162,10 +166,9 @@ impl LogDirs {
 }
 
 fn remove_if<T>(
-    all: &RwLock<BTreeMap<TopicPartition, T>>,
+    all: &mut BTreeMap<TopicPartition, T>,
     partition: &TopicPartition,
     is_meant: impl FnOnce(&T) -> bool,
 ) -> Option<T> {
-    let mut all = all.write();
     all.get(partition).is_some_and(is_meant).then(|| all.remove(partition))?
 }

@@ -44,7 +44,8 @@ impl LogDirs {
     /// Sees to it that a start after a crash does not trust what a log that was opened separately gets from `offset` on: to be called before
     /// such a log is cut while the other logs are not loaded, whose checkpoints stay as they are.
     pub fn lower_recovery_point(&self, partition: &TopicPartition, offset: i64) -> Result<(), StorageError> {
-        let separate = self.separate.read().get(partition).map(|separate| Arc::clone(&separate.directory));
+        let separate =
+            self.contents.read().separate.get(partition).map(|separate| Arc::clone(&separate.directory));
         match separate {
             Some(directory) => {
                 let lowered = directory.checkpoints().lower_recovery_point(&*self.disk, partition, offset);
@@ -75,7 +76,7 @@ impl LogDirs {
     pub fn close(&self, broker_epoch: i64, threads: usize) -> Result<(), StorageError> {
         let futures = {
             let _changing = self.changing.lock();
-            std::mem::take(&mut *self.futures.write())
+            std::mem::take(&mut self.contents.write().futures)
         };
         let mut result = Ok(());
         for directory in self.online() {
@@ -146,15 +147,17 @@ impl LogDirs {
     /// The current logs in a directory, with those that were opened separately.
     fn logs_in(&self, directory: &Arc<LogDirectory>) -> Vec<(TopicPartition, Arc<Log>)> {
         let replicas = self.replicas_in(directory).into_iter().map(|(name, replica)| (name, replica.log));
-        let separate = self.separate.read();
-        let separate = separate.iter().filter(|(_, separate)| Arc::ptr_eq(&separate.directory, directory));
+        let contents = self.contents.read();
+        let separate =
+            contents.separate.iter().filter(|(_, separate)| Arc::ptr_eq(&separate.directory, directory));
         replicas.chain(separate.map(|(name, separate)| (name.clone(), Arc::clone(&separate.log)))).collect()
     }
 
     fn replicas_in(&self, directory: &Arc<LogDirectory>) -> Vec<(TopicPartition, Replica)> {
-        let namesakes = self.namesakes.read();
-        let mut replicas = self.replicas();
-        let others = namesakes
+        let contents = self.contents.read();
+        let mut replicas = super::listed(&contents.replicas);
+        let others = contents
+            .namesakes
             .iter()
             .flat_map(|(name, others)| others.iter().map(|other| (name.clone(), other.clone())));
         replicas.extend(others);
