@@ -22,9 +22,6 @@ use crate::connections::request::{Fault, Outcome, RequestContext, Response};
 use crate::connections::throttle_time;
 use crate::controller::ActiveController;
 
-/// How long to wait before asking again when nothing new is heard of the active controller.
-const RETRY_MS: u64 = 50;
-
 /// A request on its way to the active controller.
 struct Forwarded {
     broker: Arc<Broker>,
@@ -113,32 +110,14 @@ impl Forwarded {
     async fn carry_out_anywhere(&self) -> Result<Response, Fault> {
         let patience_ms = self.broker.config().request_timeout_ms.max(1) as u64;
         let deadline = self.received_at + Duration::from_millis(patience_ms);
-        let mut active = self.broker.controller().active_controller();
-        let asking = async {
-            loop {
-                let known = active.borrow_and_update().clone();
-                let asked = async {
-                    match &known {
-                        Some(known) if known.is_here => self.try_here().await,
-                        Some(known) => self.try_there(known, deadline).await,
-                        None => Ok(None),
-                    }
-                };
-                tokio::select! {
-                    biased;
-                    asked = asked => if let Some(response) = asked? {
-                        return Ok(response);
-                    },
-                    _ = active.changed() => continue,
-                }
-                // Whoever was asked does not know better yet either.
-                let _ = tokio::time::timeout(Duration::from_millis(RETRY_MS), active.changed()).await;
+        let attempt = |controller: ActiveController| async move {
+            match controller.is_here {
+                true => self.try_here().await.transpose(),
+                false => self.try_there(&controller, deadline).await.transpose(),
             }
         };
-        match tokio::time::timeout_at(deadline, asking).await {
-            Ok(answered) => answered,
-            Err(_) => self.refuse(ErrorCode::REQUEST_TIMED_OUT),
-        }
+        let answer = self.broker.until_controller_answers(deadline, attempt).await;
+        answer.unwrap_or_else(|| self.refuse(ErrorCode::REQUEST_TIMED_OUT))
     }
 
     async fn try_here(&self) -> Result<Option<Response>, Fault> {

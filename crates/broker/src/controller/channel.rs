@@ -10,6 +10,7 @@ use klamm_protocol::messages::{
     ControllerRegistrationRequest, ControllerRegistrationResponse, CreateTopicsRequest, CreateTopicsResponse,
 };
 use klamm_protocol::{ApiKey, ErrorCode, Request};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::status::ActiveController;
@@ -56,33 +57,42 @@ impl Broker {
         timeout: Duration,
     ) -> Result<R::Response<'static>, ControllerUnavailable> {
         let deadline = Instant::now() + timeout;
+        let last = Mutex::new(None);
+        let attempt = |controller| {
+            let (request, last) = (request.clone(), &last);
+            async move {
+                let asked = self.ask(&controller, request, deadline).await;
+                asked.map_err(|error| *last.lock() = Some(error)).ok()?
+            }
+        };
+        let answer = self.until_controller_answers(deadline, attempt).await;
+        let after_ms = timeout.as_millis() as u64;
+        answer.ok_or_else(|| ControllerUnavailable { api: R::KEY, after_ms, last: last.into_inner() })
+    }
+
+    /// Repeats `attempt` with the active controller until it yields an answer; `None` if the deadline passes first. An
+    /// attempt is dropped as soon as another controller becomes active.
+    pub(crate) async fn until_controller_answers<T, F: Future<Output = Option<T>>>(
+        &self,
+        deadline: Instant,
+        mut attempt: impl FnMut(ActiveController) -> F,
+    ) -> Option<T> {
         let mut active = self.controller().active_controller();
-        let mut last = None;
         let asking = async {
             loop {
                 let known = active.borrow_and_update().clone();
-                let asked = async {
-                    match known {
-                        Some(known) => self.ask(&known, request.clone(), deadline).await,
-                        None => Ok(None),
-                    }
-                };
+                let attempt = known.map(&mut attempt);
                 tokio::select! {
                     biased;
-                    asked = asked => match asked {
-                        Ok(Some(response)) => return response,
-                        Ok(None) => {}
-                        Err(error) => last = Some(error),
+                    answer = async { attempt?.await } => if let Some(answer) = answer {
+                        return answer;
                     },
                     _ = active.changed() => continue,
                 }
-                // Whoever was asked does not know better yet either.
                 let _ = tokio::time::timeout(Duration::from_millis(RETRY_MS), active.changed()).await;
             }
         };
-        let answered = tokio::time::timeout_at(deadline, asking).await;
-        let after_ms = timeout.as_millis() as u64;
-        answered.map_err(|_| ControllerUnavailable { api: R::KEY, after_ms, last })
+        tokio::time::timeout_at(deadline, asking).await.ok()
     }
 
     /// Asks one node; none where its controller is not active.
