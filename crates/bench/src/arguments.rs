@@ -58,6 +58,14 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "FILE")]
     pub(crate) json: Option<PathBuf>,
 
+    /// Files that --json wrote, for the scenarios that are not measured now; the first that has a figure counts
+    #[arg(long, value_name = "FILE", num_args = 1..)]
+    pub(crate) rest_from: Vec<PathBuf>,
+
+    /// Measure nothing: take all figures from --rest-from
+    #[arg(long, requires = "rest_from", conflicts_with = "names")]
+    no_run: bool,
+
     /// Write the table to this file, as a page
     #[arg(long, value_name = "FILE")]
     pub(crate) write: Option<PathBuf>,
@@ -88,7 +96,7 @@ impl Arguments {
             return Err(Failure::Other(format!("there is no scenario {unknown}; --list names all")));
         }
         let wanted = |scenario: &Scenario| match self.names.is_empty() {
-            true => scenario.is_quick || !self.quick,
+            true => !self.no_run && (scenario.is_quick || !self.quick),
             false => named(scenario),
         };
         Ok(all.into_iter().filter(wanted).collect())
@@ -100,7 +108,6 @@ impl Arguments {
         Plan {
             targets: klamm.into_iter().chain(self.against.iter().copied()).collect(),
             rounds: self.rounds(),
-            is_quick: self.quick,
             scale: match self.seconds {
                 Some(seconds) => usual.lasting(Duration::from_secs(seconds.into())),
                 None => usual,
@@ -118,6 +125,6 @@ impl Arguments {
 
     /// Whether the broker is to be built.
     pub(crate) fn needs_build(&self) -> bool {
-        self.klamm.is_none() && !self.without_klamm
+        self.klamm.is_none() && !self.without_klamm && !self.no_run
     }
 }

@@ -8,14 +8,12 @@ use serde_json::{Value, json};
 
 use crate::target::KAFKA_VERSION;
 
-/// The machine, the time and the state of the sources.
+/// The hardware and the kernel.
 pub(crate) struct Machine {
     cores: usize,
     processor: String,
     memory_gib: u64,
     kernel: String,
-    pub(crate) date: String,
-    pub(crate) commit: String,
 }
 
 impl Machine {
@@ -32,8 +30,6 @@ impl Machine {
             processor: info("/proc/cpuinfo", "model name"),
             memory_gib: kib >> 20,
             kernel: said("uname", &["-sr"]),
-            date: said("date", &["-u", "+%Y-%m-%d"]),
-            commit: said("git", &["rev-parse", "--short", "HEAD"]),
         }
     }
 
@@ -43,8 +39,6 @@ impl Machine {
             "processor": self.processor,
             "memory_gib": self.memory_gib,
             "kernel": self.kernel,
-            "date": self.date,
-            "commit": self.commit,
             "kafka": KAFKA_VERSION,
         })
     }
@@ -52,8 +46,8 @@ impl Machine {
 
 impl fmt::Display for Machine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { cores, processor, memory_gib, kernel, date, commit } = self;
-        write!(f, "{date}, commit {commit}, {cores} cores of {processor}, {memory_gib} GiB, {kernel}, ")?;
+        let Self { cores, processor, memory_gib, kernel } = self;
+        write!(f, "{cores} cores of {processor}, {memory_gib} GiB, {kernel}, ")?;
         write!(f, "Apache Kafka {KAFKA_VERSION} with a heap of 1 GB")
     }
 }

@@ -22,6 +22,7 @@ mod target;
 mod wire;
 
 use std::fs;
+use std::path::Path;
 use std::process::ExitCode;
 
 use clap::Parser;
@@ -58,13 +59,20 @@ fn compare(arguments: &Arguments) -> Result<()> {
     let scenarios = arguments.scenarios()?;
     process::raise_descriptor_limit()?;
     let launcher = Launcher { klamm: klamm_binary(arguments)?, folder: arguments.data_folder() };
+    let stored = arguments.rest_from.iter().map(|path| read_json(path)).collect::<Result<Vec<_>>>()?;
     let machine = Machine::look();
     println!("{machine}\n");
     // A run that is broken off leaves what it has.
-    let keep = |results: &Results| write(arguments, &machine, results);
+    let keep =
+        |results: &Results| write(arguments, &machine, &results.with_rest_from(&scenario::all(), &stored));
     let results = rounds::run(&scenarios, &arguments.plan(), &launcher, keep)?;
     println!("\n{}", table::markdown(&results));
     Ok(())
+}
+
+fn read_json(path: &Path) -> Result<serde_json::Value> {
+    let json = fs::read(path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
+    json.map_err(Failure::doing(path.display().to_string()))
 }
 
 fn write(arguments: &Arguments, machine: &Machine, results: &Results) -> Result<()> {
@@ -73,7 +81,7 @@ fn write(arguments: &Arguments, machine: &Machine, results: &Results) -> Result<
             .map_err(Failure::doing(path.display().to_string()))?;
     }
     if let Some(path) = &arguments.write {
-        let page = table::page(results, machine, &arguments.plan());
+        let page = table::page(results, machine);
         fs::write(path, page).map_err(Failure::doing(path.display().to_string()))?;
     }
     Ok(())

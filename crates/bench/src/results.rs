@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use clap::ValueEnum;
 use serde_json::{Value, json};
 
 use crate::machine::Machine;
@@ -19,6 +20,7 @@ pub(crate) struct Results {
 }
 
 /// One figure of one scenario.
+#[derive(Clone)]
 pub(crate) struct Row {
     pub(crate) scenario: String,
     pub(crate) about: String,
@@ -28,6 +30,7 @@ pub(crate) struct Row {
 }
 
 /// A figure's values, one for each round.
+#[derive(Clone)]
 pub(crate) struct Series {
     /// Ascending, never empty.
     values: Vec<f64>,
@@ -67,6 +70,19 @@ impl Row {
         Some(self.series(target)?.median() / self.series(other)?.median())
     }
 
+    /// Reads a row from the JSON of a run; `None` if that run did not measure it.
+    fn from_json(scenario: &Scenario, metric: &Metric, run: &Value) -> Option<Self> {
+        let is_it = |row: &&Value| row["scenario"] == *scenario.name && row["metric"] == metric.name;
+        let stored = run["rows"].as_array()?.iter().find(is_it)?;
+        let mut row = Self::new(scenario, metric);
+        for target in Target::value_variants() {
+            let series = &stored["targets"][target.to_string()];
+            let values = series["values"].as_array().into_iter().flatten().filter_map(Value::as_f64);
+            row.set(*target, values.collect(), series["driver_bound"] == true);
+        }
+        (!row.series.is_empty()).then_some(row)
+    }
+
     fn to_json(&self) -> Value {
         let series = self.series.iter().map(|(target, series)| {
             let value = json!({
@@ -102,6 +118,20 @@ impl Series {
 }
 
 impl Results {
+    /// Returns these results with the missing rows taken from the JSON of other runs. A row comes whole from one run, so its
+    /// ratios compare figures that were measured together.
+    pub(crate) fn with_rest_from(&self, scenarios: &[Scenario], runs: &[Value]) -> Self {
+        let mut rows = Vec::new();
+        for scenario in scenarios {
+            for metric in &scenario.metrics {
+                let is_it = |row: &&Row| row.scenario == scenario.name && row.metric.name == metric.name;
+                let stored = || runs.iter().find_map(|run| Row::from_json(scenario, metric, run));
+                rows.extend(self.rows.iter().find(is_it).cloned().or_else(stored));
+            }
+        }
+        Self { rows, failures: self.failures.clone(), left: self.left.clone() }
+    }
+
     pub(crate) fn to_json(&self, machine: &Machine) -> Value {
         json!({
             "machine": machine.to_json(),
@@ -115,6 +145,21 @@ impl Results {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn stored_rows_fill_in_for_those_that_were_not_measured() {
+        let scenarios = crate::scenario::all();
+        let row = |at: usize, value| {
+            let mut row = Row::new(&scenarios[at], &scenarios[at].metrics[0]);
+            row.set(Target::Klamm, vec![value], false);
+            row
+        };
+        let stored = json!({ "rows": [row(0, 1.0).to_json(), row(1, 2.0).to_json()] });
+        let measured = Results { rows: vec![row(1, 3.0)], ..Results::default() };
+        let rows = measured.with_rest_from(&scenarios, &[stored]).rows;
+        let medians: Vec<_> = rows.iter().map(|row| row.series(Target::Klamm).unwrap().median()).collect();
+        assert_eq!(medians, [1.0, 3.0]);
+    }
 
     #[test]
     fn medians_of_odd_and_even_rounds() {

@@ -2,10 +2,10 @@
 
 use crate::machine::Machine;
 use crate::results::{Results, Row, Series};
-use crate::rounds::Plan;
 use crate::scenario::Goal;
 use crate::target::Target;
 
+const METHOD: &str = include_str!("method.md");
 /// Causes found by profiles, kept by hand: a run measures them anew and does not know why.
 const CAUSES: &str = include_str!("causes.md");
 const HEAD: [&str; 7] = ["", "", "Klamm", "Apache Kafka", "floor", "to Kafka", "to the floor"];
@@ -22,20 +22,8 @@ pub(crate) fn markdown(results: &Results) -> String {
 }
 
 /// The page of `docs/performance.md`.
-pub(crate) fn page(results: &Results, machine: &Machine, plan: &Plan) -> String {
-    let seconds = plan.scale.counted.as_secs();
-    let quick = if plan.is_quick { " --quick" } else { "" };
-    let mut page = format!(
-        "# Performance\n\n\
-         Made by `cargo run --release -p klamm-bench --{quick} --rounds {rounds} --seconds {seconds} --write \
-         docs/performance.md`: {machine}.\n\n\
-         Medians of {rounds} interleaved rounds of {seconds} s, with the smallest and largest value in parentheses. CPU is \
-         the broker's own user and system time. Latencies count from when a request was due to leave. The floor is a broker \
-         that does nothing but read frames, check CRCs and append to files, for fetches a loop of `sendfile`. Ratios are \
-         Klamm's figure divided by the other; in parentheses what is aimed at. `*`: the driver used up its cores.\n\n{table}\n",
-        rounds = plan.rounds,
-        table = markdown(results)
-    );
+pub(crate) fn page(results: &Results, machine: &Machine) -> String {
+    let mut page = format!("{METHOD}\nMachine: {machine}.\n\n{}\n", markdown(results));
     let mut previous = "";
     for row in results.rows.iter() {
         if row.scenario != previous {
