@@ -24,7 +24,7 @@ pub(crate) fn start(verbose: u8) {
     LEVEL.get_or_init(|| {
         let change = move |level: LevelFilter| {
             if let Err(error) = filter.reload(with_audit(level)) {
-                tracing::error!("the level of the log does not change: {error}");
+                tracing::error!("cannot change the log level: {error}");
             }
         };
         Arc::new(LogLevel::new(level, change))

@@ -40,7 +40,7 @@ pub enum DecodeErrorKind {
     #[error("{0} tagged fields")]
     TooManyTaggedFields(u32),
     /// The decoded message would be out of proportion to its bytes.
-    #[error("too much memory for so few bytes")]
+    #[error("decoding needs more memory than a message of this size may take")]
     TooMuchMemory,
     /// A version that the message does not have.
     #[error("unknown version {version}, supported are {supported}")]

@@ -25,7 +25,7 @@ pub enum KRaftVersionError {
     #[error("the quorum is at level {0}, which cannot be lowered")]
     Downgrade(i16),
     /// A voter has not described itself to this leader.
-    #[error("voter {0} has not told the leader yet what it supports")]
+    #[error("voter {0} has not yet reported its supported kraft.version")]
     Unheard(i32),
     /// A voter cannot run at it.
     #[error("voter {0} does not support it")]

@@ -27,7 +27,7 @@ pub enum VoterChangeError {
     #[error("node {0} is a voter already")]
     AlreadyVoter(i32),
     /// No such voter.
-    #[error("no voter is replica {0} in that directory")]
+    #[error("replica {0} with that directory id is not a voter")]
     NoSuchVoter(i32),
     /// The only voter cannot go.
     #[error("the only voter cannot be removed")]

@@ -100,10 +100,10 @@ pub struct LeaderStep {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum FetchRefused {
     /// The metadata that is known here does not have the broker among the replicas.
-    #[error("broker {0} is no replica as far as is known")]
+    #[error("broker {0} is not a known replica of the partition")]
     NoReplica(i32),
     /// An earlier incarnation of the broker than the one that is registered fetches.
-    #[error("broker {0} fetches with an epoch that is over")]
+    #[error("broker {0} fetches with a stale broker epoch")]
     StaleBroker(i32),
 }
 

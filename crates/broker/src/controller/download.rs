@@ -38,9 +38,9 @@ pub(super) enum DownloadError {
     Peer(#[from] PeerError),
     #[error("the leader answers {0}")]
     Refused(ErrorCode),
-    #[error("the leader sends another piece than the one at {position}")]
+    #[error("the leader sent a chunk that does not start at byte {position}")]
     OtherPiece { position: i64 },
-    #[error("it has {size} bytes, more than the most that are loaded, {SNAPSHOT_BYTES_MAX}")]
+    #[error("the snapshot has {size} bytes, more than the limit of {SNAPSHOT_BYTES_MAX}")]
     TooLarge { size: i64 },
     #[error(transparent)]
     Log(#[from] MetadataLogError),

@@ -66,7 +66,7 @@ pub enum DriverError {
     Records(#[from] klamm_metadata::log_batch::LogBatchError),
     /// A log that was flushed has lost what was committed, here or at the leader.
     #[error(
-        "the leader's metadata log parts from this node's at offset {}, before {high_watermark}, up to where it is committed: \
+        "the leader's metadata log diverges from this node's at offset {}, below the high watermark {high_watermark}: \
          one of the two has lost records",
         leader_end.offset
     )]

@@ -14,10 +14,10 @@ use klamm_records::{BatchError, batches};
 #[derive(Debug, thiserror::Error)]
 pub(super) enum FetchedError {
     /// It is about another log, or several.
-    #[error("it is not about the metadata log")]
+    #[error("the response is not for the metadata log")]
     OtherLog,
     /// A batch is damaged.
-    #[error("a batch behind offset {offset} is damaged: {source}")]
+    #[error("a batch after offset {offset} is damaged: {source}")]
     Damaged {
         /// Everything before it is intact.
         offset: i64,

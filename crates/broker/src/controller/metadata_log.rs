@@ -55,7 +55,7 @@ pub enum MetadataLogError {
         source: io::Error,
     },
     /// A batch is damaged.
-    #[error("{}: the metadata log is damaged behind offset {offset}: {source}", dir.display())]
+    #[error("{}: the metadata log is damaged after offset {offset}: {source}", dir.display())]
     Batch {
         /// The log's folder.
         dir: PathBuf,
@@ -65,7 +65,7 @@ pub enum MetadataLogError {
         source: BatchError,
     },
     /// Between two batches some are missing, which no controller leaves out.
-    #[error("{}: the metadata log goes on at offset {found} behind offset {offset}", dir.display())]
+    #[error("{}: the metadata log has a gap between offsets {offset} and {found}", dir.display())]
     Gap {
         /// The log's folder.
         dir: PathBuf,

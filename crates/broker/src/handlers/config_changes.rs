@@ -163,7 +163,7 @@ fn set_log_level(broker: &Broker, asked: &Asked<'_>, validate_only: bool) -> Res
     }
     if let Some(level) = level.filter(|_| !validate_only) {
         broker.environment().log_level.set(level);
-        tracing::warn!("the level of the log is {level} now");
+        tracing::warn!("changed the log level to {level}");
     }
     Ok(())
 }

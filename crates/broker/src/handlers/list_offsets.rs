@@ -171,7 +171,7 @@ fn visible(
         }),
         Ok(_) => Ok(Found::NONE),
         Err(error) => {
-            tracing::error!("a look-up by time failed: {error}");
+            tracing::error!("cannot look up an offset by timestamp: {error}");
             Err(ErrorCode::KAFKA_STORAGE_ERROR)
         }
     }

@@ -70,7 +70,7 @@ pub(crate) fn resume(broker: &Arc<Broker>) {
         match (same_topic(future.topic_id), future.directory.id()) {
             (Some(partition), Some(target)) => start(broker, partition.clone(), target),
             _ => {
-                tracing::info!("the move of {name} is given up: the replica is not here any more");
+                tracing::info!("cancelled the move of {name}: the replica is no longer on this broker");
                 if let Err(error) = dirs.cancel_move(&name, now_ms) {
                     broker.note_storage_error(&error);
                 }
@@ -98,7 +98,7 @@ async fn move_one(broker: &Arc<Broker>, partition: Arc<Partition>) {
                 let id = TopicIdPartition { topic_id: partition.topic_id(), partition: partition.index() };
                 return directory_assignments::tell(broker, &broker.image(), [&id]);
             }
-            Ok(Err(MoveError::NoReplica(_))) => return tracing::info!("the move of {name} was given up"),
+            Ok(Err(MoveError::NoReplica(_))) => return tracing::info!("cancelled the move of {name}"),
             Ok(Err(error)) => {
                 if let MoveError::Storage(error) = &error {
                     broker.log_dirs().note_error(error);

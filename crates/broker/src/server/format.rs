@@ -112,7 +112,7 @@ pub enum FormatError {
     TwoVoterSets,
     /// Nothing says who votes.
     #[error(
-        "controller.quorum.voters is not set on this controller: say whether it stands alone, which controllers there are, or that none is known yet"
+        "controller.quorum.voters is not set on this controller: give --standalone, --initial-controllers or --no-initial-controllers"
     )]
     NoVoterSet,
     /// A node that is no controller cannot be the only voter.

@@ -167,7 +167,9 @@ impl Registration {
 
     /// Amends the registration: at a metadata.version that has no room for log directories the controller left them out.
     async fn name_directories(&self, broker: &Arc<Broker>) {
-        tracing::info!("metadata.version supports log directories now; registering this broker's");
+        tracing::info!(
+            "metadata.version supports log directories now; registering this broker's directories"
+        );
         if let Err(refused) = self.register_incarnation(broker).await {
             tracing::warn!("{refused}");
         }

@@ -84,7 +84,7 @@ pub enum DirectoryError {
         path: PathBuf,
     },
     /// The metadata log says that others decide.
-    #[error("{}: node {node_id} with directory id {directory_id} is no voter of the metadata log", path.display())]
+    #[error("{}: node {node_id} with directory id {directory_id} is not a voter of the metadata quorum", path.display())]
     NoVoter {
         /// The metadata log's folder.
         path: PathBuf,

@@ -138,7 +138,7 @@ fn a_node_that_is_no_voter_does_not_wait_for_ever() {
     replace(&disk, "/a/meta.properties", &meta.replace(id, "AAAAAAAAAAAAAAAAAAAABw"));
     assert_eq!(
         refused(&disk, DYNAMIC),
-        "/a/__cluster_metadata-0: node 1 with directory id AAAAAAAAAAAAAAAAAAAABw is no voter of the metadata log"
+        "/a/__cluster_metadata-0: node 1 with directory id AAAAAAAAAAAAAAAAAAAABw is not a voter of the metadata quorum"
     );
 }
 

@@ -319,7 +319,7 @@ impl Driver {
                     state.positions.fetched(&fetchable.partition, fetchable.version, data);
                 }
                 Some(PartitionAnswer::Diverged(end)) => {
-                    tracing::info!(partition = %fetchable.partition, ?end, "the leader's log is not the one read");
+                    tracing::info!(partition = %fetchable.partition, ?end, "the leader's log was truncated below the consumer's position");
                     let mut state = self.shared.state.lock();
                     state.positions.diverged(&fetchable.partition, fetchable.version, end, now);
                 }

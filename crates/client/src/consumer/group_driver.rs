@@ -452,7 +452,7 @@ async fn count_partitions(shared: &Shared, topics: Vec<String>) -> BTreeMap<Stri
         })
         .await;
     let metadata = refreshed.unwrap_or_else(|error| {
-        tracing::warn!(%error, "assigning by what was known of the topics");
+        tracing::warn!(%error, "cannot refresh metadata; assigning partitions from the cached metadata");
         shared.cluster.metadata()
     });
     let count = |topic: String| {

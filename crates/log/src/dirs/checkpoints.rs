@@ -125,7 +125,7 @@ impl Checkpoints<'_> {
 fn load(disk: &dyn Disk, path: &Path) -> Result<OffsetCheckpoint, StorageError> {
     match read_offsets(disk, path) {
         Err(error) if error.is_damage() => {
-            tracing::warn!(%error, "the checkpoint is not used");
+            tracing::warn!(%error, "ignoring an unreadable checkpoint file");
             Ok(OffsetCheckpoint::new())
         }
         other => other,

@@ -28,7 +28,7 @@ impl LogDirs {
                     "the disk of {path} is full: {count} indexes are removed so that the node can start. Reading is slower until a start \
                      finds room for them"
                 ),
-                Err(error) => tracing::warn!("no room is made on the full disk of {path}: {error}"),
+                Err(error) => tracing::warn!("cannot free space on the full disk of {path}: {error}"),
             }
         }
     }

@@ -97,7 +97,7 @@ pub enum AppendError {
     #[error("corrupt batch: {0}")]
     Corrupt(#[from] klamm_records::BatchError),
     /// The epoch of the leader is over.
-    #[error("the leader epoch {leader_epoch} is over, the replica is in {current}")]
+    #[error("leader epoch {leader_epoch} is fenced: the replica is in epoch {current}")]
     Fenced {
         /// The epoch that the append is made in.
         leader_epoch: i32,

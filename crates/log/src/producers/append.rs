@@ -34,7 +34,7 @@ pub enum ProducerError {
         current_epoch: i16,
     },
     /// A batch is missing in between (OUT_OF_ORDER_SEQUENCE_NUMBER).
-    #[error("producer {producer_id} sends sequence {sequence} behind {last_sequence}")]
+    #[error("producer {producer_id} sent sequence {sequence} after {last_sequence}")]
     OutOfOrderSequence {
         /// The producer.
         producer_id: i64,

@@ -86,7 +86,7 @@ impl Segment {
     pub(super) fn add_index_entries(&self, offset: i64, position: u64, largest: TimestampOffset) {
         let added = self.offset_index.append(offset, position).and_then(|()| self.time_index.append(largest));
         if let Err(error) = added {
-            tracing::warn!(%error, "an index entry is left out");
+            tracing::warn!(%error, "cannot write an index entry; reads near it are slower");
         }
     }
 

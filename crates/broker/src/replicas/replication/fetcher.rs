@@ -39,7 +39,7 @@ enum Exchanged {
 /// Why the leader was not asked.
 #[derive(Debug, thiserror::Error)]
 enum FetcherError {
-    #[error("broker {0} is not registered on the listener for brokers")]
+    #[error("broker {0} has not registered the inter-broker listener")]
     NoEndpoint(i32),
     #[error(transparent)]
     Peer(#[from] PeerError),

@@ -56,11 +56,11 @@ async fn send(broker: &Broker, proposals: Proposals) {
     match answered {
         Ok(response) if !response.error_code.is_error() => take_answers(broker, &proposals, &response),
         Ok(AlterPartitionResponse { error_code, .. }) => {
-            tracing::info!("the controller refuses a change of the ISR: {error_code}");
+            tracing::info!("the controller refused an ISR change: {error_code}");
             retry(broker, proposals.into_values().map(|(partition, _)| partition)).await;
         }
         Err(error) => {
-            tracing::info!("changes of the ISR wait for a controller: {error}");
+            tracing::info!("ISR changes are waiting for an active controller: {error}");
             retry(broker, proposals.into_values().map(|(partition, _)| partition)).await;
         }
     }

@@ -143,7 +143,7 @@ impl SharedPartition {
             OffsetReset::Latest => None,
             OffsetReset::ByDuration { ms } => {
                 log.offset_for_timestamp(now_ms.saturating_sub(ms)).map_err(|error| {
-                    tracing::error!("a look-up by time failed: {error}");
+                    tracing::error!("cannot look up an offset by timestamp: {error}");
                     ErrorCode::KAFKA_STORAGE_ERROR
                 })?
             }
