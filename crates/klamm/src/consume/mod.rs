@@ -116,7 +116,7 @@ struct RangeArgs {
     )]
     share: Option<String>,
 
-    /// Who assigns the group's partitions: a member that it elects, or the coordinator
+    /// The group's partitions are assigned by a member that it elects, or the coordinator
     #[arg(long, value_name = "PROTOCOL", requires = "group", value_parser = ["classic", "consumer"])]
     group_protocol: Option<String>,
 
@@ -147,11 +147,11 @@ struct OutputArgs {
     #[arg(long, value_name = "TEXT", value_parser = separator)]
     headers_separator: Option<Bytes>,
 
-    /// What ends a record; \n \t \0 \xHH stand for bytes
+    /// The end of a record; \n \t \0 \xHH stand for bytes
     #[arg(short = 'D', long, value_name = "TEXT", default_value = "\\n", value_parser = unescape)]
     delimiter: Bytes,
 
-    /// What is printed for null
+    /// The text that is printed for null
     #[arg(short = 'Z', long, value_name = "TEXT", default_value = "NULL", value_parser = unescape)]
     null_marker: Bytes,
 }

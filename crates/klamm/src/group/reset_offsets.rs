@@ -104,7 +104,7 @@ struct TargetArgs {
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     shift_by: Option<i64>,
 
-    /// What a file says: lines of topic,partition,offset
+    /// The offsets in a file: lines of topic,partition,offset
     #[arg(long, value_name = "FILE", conflicts_with_all = ["topic", "all_topics"])]
     from_file: Option<PathBuf>,
 }

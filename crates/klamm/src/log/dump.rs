@@ -43,7 +43,7 @@ pub(crate) struct Dump {
     #[arg(long)]
     verify: bool,
 
-    /// What the records are, where the name of the folder does not say it
+    /// The kind of the records, if the name of the folder does not say it
     #[arg(long, value_name = "KIND")]
     decode_as: Option<Contents>,
 }

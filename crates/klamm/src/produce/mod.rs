@@ -71,16 +71,16 @@ pub(crate) struct Produce {
 #[derive(Args, Debug)]
 #[command(next_help_heading = "How the input is read")]
 struct InputArgs {
-    /// What ends a record, byte for byte; \n \t \0 \xHH stand for bytes [default: the end of a line, as Unix or as
+    /// The end of a record, byte for byte; \n \t \0 \xHH stand for bytes [default: the end of a line, as Unix or as
     /// Windows writes it]
     #[arg(short = 'D', long, value_name = "TEXT", value_parser = separator)]
     delimiter: Option<Bytes>,
 
-    /// What stands between key and value; without it records have no key
+    /// The separator between key and value; without it records have no key
     #[arg(short = 'K', long, value_name = "TEXT", value_parser = separator)]
     key_separator: Option<Bytes>,
 
-    /// What ends the headers, which then stand first, as name=value,name=value
+    /// The separator after the headers, which then come first, as name=value,name=value
     #[arg(long, value_name = "TEXT", value_parser = separator)]
     headers_separator: Option<Bytes>,
 
@@ -101,7 +101,7 @@ struct InputArgs {
 type Bytes = Vec<u8>;
 
 #[derive(Args, Debug)]
-#[command(next_help_heading = "What every record gets")]
+#[command(next_help_heading = "For every record")]
 struct RecordArgs {
     /// This key, where the input gives none
     #[arg(short, long, value_name = "TEXT")]
@@ -127,7 +127,7 @@ struct DeliveryArgs {
     #[arg(short = 'z', long, value_name = "CODEC")]
     compression: Option<String>,
 
-    /// Who has to have a record before it counts as written: 0 nobody, 1 the leader, all in-sync replicas
+    /// Replicas that must acknowledge a record: 0 none, 1 the leader, all in-sync replicas
     #[arg(long, value_name = "0|1|all")]
     acks: Option<String>,
 

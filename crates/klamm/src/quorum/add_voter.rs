@@ -36,7 +36,7 @@ pub(crate) struct AddVoter {
     #[arg(short, long, value_name = "FILE", conflicts_with_all = ["id", "endpoint", "directory_id"])]
     config: Option<PathBuf>,
 
-    /// Where the other controllers reach it
+    /// The address of its controller listener
     #[arg(short, long, value_name = "HOST:PORT")]
     endpoint: Option<HostPort>,
 

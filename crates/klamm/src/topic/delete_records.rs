@@ -18,7 +18,7 @@ use crate::time::{now_ms, parse_time};
 use crate::topic::partitions_of;
 
 const EXAMPLES: &str = "\
-Without --execute nothing is deleted: the plan is printed. What is deleted is
+Without --execute nothing is deleted: the plan is printed. A deleted record is
 gone for every consumer.
 
 Examples:
