@@ -108,6 +108,13 @@ pub(crate) const AUDIT_LINES_PER_SECOND_MAX: u64 = 200;
 /// Characters of a name in the audit log. A longer one is cut.
 pub(crate) const AUDIT_NAME_CHARS_MAX: usize = 256;
 
+/// How long the only voter waits at its stop until the observers know that its broker is fenced.
+pub(crate) const LAST_COMMIT_MS_MAX: u64 = 1000;
+
+/// Users and client ids whose use of quotas is remembered. At the bound those are forgotten that have used nothing for as long as is
+/// measured.
+pub(crate) const QUOTA_USERS_MAX: usize = 10_000;
+
 /// Images of the metadata that wait to be published. Beyond the bound those in between are left out, and the node goes on with the last.
 pub(crate) const PUBLICATIONS_WAITING_MAX: usize = 64;
 

@@ -28,6 +28,7 @@ use super::download::{Download, DownloadError};
 use super::fetched::{self, FetchedBatches, FetchedError};
 use super::idleness::Idleness;
 use super::joining::Joining;
+use super::known_commits::KnownCommits;
 use super::metadata_log::{MetadataLog, MetadataLogError};
 use super::outbound::{Answered, Outbound, OutboundConfig, PeerAnswer, PeerAnswers};
 use super::periodic_elections::PeriodicElections;
@@ -141,6 +142,7 @@ pub(crate) struct Driver {
     pub(super) heard_high_watermark: Option<i64>,
     pub(super) leadership: Option<Leadership>,
     joining: Joining,
+    pub(super) known_commits: KnownCommits,
     resigned: Vec<oneshot::Sender<()>>,
     /// When what is done now and then is to be done next.
     next_tick_ms: i64,
@@ -178,6 +180,7 @@ impl Driver {
             has_published: false,
             heard_high_watermark: None,
             leadership: None,
+            known_commits: KnownCommits::default(),
             resigned: Vec::new(),
         }
     }
@@ -246,6 +249,7 @@ impl Driver {
         self.carry_out(outputs).await?;
         self.decide_what_is_due()?;
         self.joining.tick(now_ms, &self.parts.quorum, &self.outbound);
+        self.known_commits.forget_silent(now_ms);
         self.start_snapshot();
         Ok(())
     }
@@ -280,13 +284,13 @@ impl Driver {
         Some(described.moved_by(self.timestamp_ms() - now_ms))
     }
 
-    /// Gives the lead of the quorum up, unless nobody could take it over.
+    /// Gives up the lead of the quorum. The only voter keeps it, and is done when the observers have caught up.
     async fn resign(&mut self, done: oneshot::Sender<()>) -> Result<(), DriverError> {
         if self.parts.quorum.is_leader() && self.parts.quorum.current_voters().len() > 1 {
             let outputs = self.parts.quorum.resign(self.now_ms());
             self.carry_out(outputs).await?;
-            self.resigned.push(done);
         }
+        self.resigned.push(done);
         Ok(())
     }
 
@@ -295,6 +299,9 @@ impl Driver {
         self.parts.status.update(&self.parts.quorum, self.leadership, &self.outbound);
         let is_telling = match self.parts.quorum.role() {
             Role::Resigned { unconfirmed, .. } => !unconfirmed.is_empty(),
+            Role::Leader(_) if !self.resigned.is_empty() => {
+                self.known_commits.is_any_below(self.parts.quorum.leader_high_watermark())
+            }
             _ => false,
         };
         if !is_telling {

@@ -18,6 +18,7 @@ mod feature_update;
 mod fetched;
 mod idleness;
 mod joining;
+mod known_commits;
 mod metadata_log;
 mod outbound;
 mod outputs;

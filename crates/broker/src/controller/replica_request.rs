@@ -70,6 +70,7 @@ impl Driver {
                 self.tell(reply, answer);
             }
             ReplicaRequest::Fetch(request, reply) => {
+                self.known_commits.on_fetch(&request, now_ms);
                 let (answer, outputs) = quorum.handle_fetch(now_ms, &request);
                 self.carry_out(outputs).await?;
                 self.tell(reply, answer);

@@ -34,7 +34,7 @@ use crate::coordinators::share_state::ShareCoordinator;
 use crate::coordinators::transactions::{self, TransactionCoordinator};
 use crate::coordinators::{Coordinators, group_settings};
 use crate::environment::{Environment, ExecutorStopped, Place};
-use crate::limits::{ELECTIONS_PER_STEP_MAX, RESIGNATION_MS_MAX};
+use crate::limits::{ELECTIONS_PER_STEP_MAX, LAST_COMMIT_MS_MAX, RESIGNATION_MS_MAX};
 use crate::replicas::log_maintenance;
 use crate::security::stored_credentials::StoredCredentials;
 use crate::security::{Security, SecurityError, token_expiry};
@@ -454,12 +454,21 @@ impl Server {
         if broker.roles.broker && broker.config().controlled_shutdown_enable {
             registration::leave(&broker).await;
         }
-        let patience = Duration::from_millis(RESIGNATION_MS_MAX);
-        let _ = tokio::time::timeout(patience, broker.controller().resign()).await;
+        resign(&broker).await;
         broker.stopping.send_replace(true);
         let closing = broker.clone();
         let closed = broker.environment().blocking(move || close(&closing, metadata_dirs)).await;
         closed.unwrap_or(Ok(()))
+    }
+}
+
+/// Gives up the lead of the quorum. The only voter still leads after that, and waits longer for its observers.
+async fn resign(broker: &Broker) {
+    let mut resigned = std::pin::pin!(broker.controller().resign());
+    let is_late =
+        tokio::time::timeout(Duration::from_millis(RESIGNATION_MS_MAX), &mut resigned).await.is_err();
+    if is_late && broker.roles.broker && broker.controller().replica_status().borrow().is_leader() {
+        let _ = tokio::time::timeout(Duration::from_millis(LAST_COMMIT_MS_MAX), resigned).await;
     }
 }
 

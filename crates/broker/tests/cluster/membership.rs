@@ -218,6 +218,14 @@ fn a_broker_that_stops_hands_its_leaderships_over() {
 }
 
 #[test]
+fn brokers_learn_that_the_only_controllers_broker_has_stopped() {
+    let mut cluster = Cluster::started(&[Role::Both, Role::Broker, Role::Broker]);
+    eventually("all brokers are alive", || (2..=3).all(|id| cluster.alive(id) == [1, 2, 3]));
+    cluster.stop(1);
+    eventually("broker 1 is fenced", || (2..=3).all(|id| cluster.alive(id) == [2, 3]));
+}
+
+#[test]
 fn all_nodes_stop_and_start_again() {
     let mut cluster = Cluster::started(THREE);
     assert_eq!(cluster.create_topic(1, "kept", 3), ErrorCode::NONE);

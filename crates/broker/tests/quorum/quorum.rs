@@ -268,7 +268,8 @@ fn what_a_snapshot_replaces_is_forgotten() {
 
 #[test]
 fn a_voter_that_listens_elsewhere_has_its_description_replaced() {
-    let mut cluster = standalone(&[]);
+    // The leader must outlast the restart: it could not ask for a vote at the old address.
+    let mut cluster = standalone(&["controller.quorum.fetch.timeout.ms=60000"]);
     join(&mut cluster, 2, &["controller.quorum.fetch.timeout.ms=500"]);
     assert_eq!(add_voter(&mut cluster, 2), ErrorCode::NONE);
     cluster.in_step();
