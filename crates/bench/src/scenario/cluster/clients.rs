@@ -13,6 +13,7 @@ use crate::wire::{Connection, Topic, active_controller};
 
 /// Kafka needs half a minute for each kill.
 const KAFKA_KILLS: usize = 3;
+const RESTARTS_MAX: usize = 6;
 /// The time before a kill. franz-go asks for metadata at most every five seconds.
 const QUIET: Duration = Duration::from_secs(6);
 /// The killed node stays down at least this long, and until every client is back.
@@ -56,8 +57,13 @@ fn run(stage: &Stage<'_>, cluster: &mut Cluster, topic: &Topic) -> Result<Figure
     let servers: Vec<String> = cluster.addresses().iter().map(ToString::to_string).collect();
     let clients = Clients::start(&servers.join(","), &topic.name).map_err(Failure::Other)?;
     let count = if stage.target == Target::Kafka { KAFKA_KILLS } else { stage.scale.kills };
-    let kills =
-        (0..count).map(|_| kill_leader(stage, cluster, topic, &clients)).collect::<Result<Vec<_>>>()?;
+    let mut kills = Vec::new();
+    for number in 0..count {
+        if number % 3 == 2 {
+            make_leader_controller(stage, cluster, topic)?;
+        }
+        kills.push(kill_leader(stage, cluster, topic, &clients)?);
+    }
     let figures = (0..Clients::names().count()).flat_map(|client| {
         let mut pauses: Vec<_> = kills.iter().map(|kill| kill.pauses[client]).collect();
         pauses.sort();
@@ -65,6 +71,21 @@ fn run(stage: &Stage<'_>, cluster: &mut Cluster, topic: &Topic) -> Result<Figure
     });
     let on_controller = kills.iter().filter(|kill| kill.was_controller).count();
     Ok(Figures::new(figures.chain([100.0 * on_controller as f64 / count as f64])))
+}
+
+/// Restarts the active controller and the leader in turn, until both are on one node.
+fn make_leader_controller(stage: &Stage<'_>, cluster: &mut Cluster, topic: &Topic) -> Result<()> {
+    let nodes = cluster.addresses();
+    for turn in 0..RESTARTS_MAX {
+        let leader = topic.leaders(nodes[0])?[0];
+        let controller = active_controller(&mut Connection::open(nodes[0])?)?;
+        let Some(controller) = controller.filter(|controller| *controller != leader) else { break };
+        let node = cluster.node_mut([controller, leader][turn % 2]);
+        node.stop()?;
+        node.start(stage.launcher)?;
+        topic.wait_until_replicated(&nodes)?;
+    }
+    Ok(())
 }
 
 fn kill_leader(stage: &Stage<'_>, cluster: &mut Cluster, topic: &Topic, clients: &Clients) -> Result<Kill> {
