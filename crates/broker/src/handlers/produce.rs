@@ -181,11 +181,12 @@ pub(super) struct Refusal {
     message: Option<String>,
     records: Vec<BatchIndexAndErrorMessage<'static>>,
     leader: Option<LeaderIdAndEpoch>,
+    log_start_offset: i64,
 }
 
 impl From<ErrorCode> for Refusal {
     fn from(error_code: ErrorCode) -> Self {
-        Self { error_code, message: None, records: Vec::new(), leader: None }
+        Self { error_code, message: None, records: Vec::new(), leader: None, log_start_offset: -1 }
     }
 }
 
@@ -251,7 +252,7 @@ impl<'p> Produce<'p> {
         let records = records.ok_or(ErrorCode::INVALID_RECORD)?;
         let mut rules = partition.produce_rules(self.context.now_ms);
         rules.zstd_allowed = self.context.version >= ZSTD_SINCE;
-        let batch = validate_produce(records, &rules).map_err(Refusal::invalid)?;
+        let batch = validate_produce(records, &rules).map_err(|error| Refusal::invalid(error).by(partition))?;
         let appended = self.append_batch(partition, batch, place)?;
         Ok((partition, appended))
     }
@@ -283,23 +284,20 @@ impl<'p> Produce<'p> {
         place: (usize, usize),
     ) -> Result<Appended, Refusal> {
         let acks = self.acks?;
-        let rules = match batch.header().attributes.is_transactional() {
+        let is_transactional = batch.header().attributes.is_transactional();
+        let rules = match is_transactional {
             true => self.verified.rules(self.context, place)?,
             false => TransactionRules::default(),
         };
         let (records, bytes) = (batch.header().count, batch.size());
         let appended = partition.append(batch, acks, rules, self.context.now_ms);
-        let appended = appended.map_err(|error| self.not_appended(error))?;
+        let appended = appended.map_err(|error| match Refusal::not_appended(error) {
+            // Kafka refuses this batch during verification, before it reaches the log.
+            fenced if is_transactional && fenced.error_code == ErrorCode::INVALID_PRODUCER_EPOCH => fenced,
+            refusal => refusal.by(partition),
+        })?;
         self.context.broker.metrics().produced(partition.traffic(), records.max(0) as u64, bytes as u64);
         Ok(appended)
-    }
-
-    /// A directory whose disk is broken goes offline by it.
-    fn not_appended(&self, error: AppendError) -> Refusal {
-        if let AppendError::Log(klamm_log::AppendError::Storage(error)) = &error {
-            self.context.broker.log_dirs().note_error(error);
-        }
-        Refusal::not_appended(error)
     }
 
     fn refuse(
@@ -326,6 +324,7 @@ impl<'p> Produce<'p> {
             index,
             error_code: refusal.error_code,
             base_offset: -1,
+            log_start_offset: refusal.log_start_offset,
             record_errors: refusal.records,
             error_message: refusal.message.map(Into::into),
             current_leader: refusal.leader.filter(|_| knows_leader).unwrap_or_default(),
@@ -347,6 +346,18 @@ fn success(index: i32, appended: &Appended) -> PartitionProduceResponse<'static>
 impl Refusal {
     pub(super) fn new(error_code: ErrorCode, message: String) -> Self {
         Self { message: Some(message), ..error_code.into() }
+    }
+
+    /// Adds the log start offset for the same errors as Kafka. A producer learns from it that retention took its records.
+    fn by(self, partition: &Partition) -> Self {
+        match self.error_code {
+            ErrorCode::NOT_LEADER_OR_FOLLOWER
+            | ErrorCode::MESSAGE_TOO_LARGE
+            | ErrorCode::RECORD_LIST_TOO_LARGE
+            | ErrorCode::CORRUPT_MESSAGE
+            | ErrorCode::KAFKA_STORAGE_ERROR => self,
+            _ => Self { log_start_offset: partition.log().log_start_offset(), ..self },
+        }
     }
 
     fn invalid(error: ProduceError) -> Self {
@@ -372,7 +383,7 @@ impl Refusal {
             ProduceError::Refused(records) => records.iter().map(record_error).collect(),
             _ => Vec::new(),
         };
-        Self { error_code, message, records, leader: None }
+        Self { message, records, ..error_code.into() }
     }
 
     fn not_appended(error: AppendError) -> Self {
@@ -385,7 +396,7 @@ impl Refusal {
         // Producers know what their own epochs, sequences and transactions mean.
         let is_known = matches!(error, AppendError::Log(klamm_log::AppendError::Producer(_)));
         let message = (!is_known).then(|| error.to_string());
-        Self { error_code: error.error_code(), message, records: Vec::new(), leader }
+        Self { message, leader, ..error.error_code().into() }
     }
 }
 
