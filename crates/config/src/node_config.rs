@@ -294,7 +294,10 @@ impl NodeConfig {
 
 impl Raw {
     fn log_dirs(&self) -> Vec<PathBuf> {
-        self.log_dirs.as_ref().unwrap_or(&self.log_dir).iter().map(PathBuf::from).collect()
+        // `/a` and `/a/` are different texts, but equal paths.
+        let mut seen = BTreeSet::new();
+        let paths = self.log_dirs.as_ref().unwrap_or(&self.log_dir).iter().map(PathBuf::from);
+        paths.filter(|path| seen.insert(path.clone())).collect()
     }
 
     fn is_controllers(&self, name: &str) -> bool {

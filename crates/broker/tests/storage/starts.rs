@@ -96,6 +96,13 @@ fn the_first_start_may_be_interrupted_anywhere() {
 }
 
 #[test]
+fn a_directory_that_is_named_twice_counts_once() {
+    let disk = used(&["log.dirs=/a"]);
+    disk.restart(Crash::Process);
+    Node::start(&disk, &["log.dirs=/a,/a/"]).expect("the node does not lock itself out").stop();
+}
+
+#[test]
 fn directories_of_several_clusters_are_refused() {
     let disk = used(&["log.dirs=/a", "metadata.log.dir=/m"]);
     disk.restart(Crash::Process);
