@@ -30,3 +30,6 @@ pub const COMPACTION_WRITE_BYTES: usize = 1 << 20;
 /// Room that a disk must have for what a start writes: votes, checkpoints, the first records of the metadata log. Below it indexes are not
 /// written by a recovery, and those that are there may be removed.
 pub const ROOM_BYTES_MIN: u64 = 1 << 20;
+
+/// Entries of a transaction index that a fetch reads at a time.
+pub(crate) const TRANSACTIONS_READ_MAX: u64 = 128;

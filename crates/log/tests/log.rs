@@ -250,6 +250,30 @@ fn idle_producers_are_forgotten_unless_a_transaction_is_open() {
 }
 
 #[test]
+fn aborted_transactions_are_found_anywhere_in_a_long_index() {
+    let (_, log) = new_log(LogConfig::default());
+    for producer in 0..600 {
+        append(&log, transactional((producer, 0), 0, &["a"])).unwrap();
+        log.append_as_leader(&[marker((producer, 0), true, 0)], LeaderAppend::coordinator(0, 0)).unwrap();
+    }
+    for start in 0..1_200 {
+        let found = log.aborted_transactions(start, start + 300).unwrap();
+        let expected = start / 2..((start + 301) / 2).min(600);
+        assert!(found.iter().map(|entry| entry.producer_id).eq(expected), "from {start}");
+    }
+}
+
+#[test]
+fn a_batch_that_its_marker_overtook_is_refused_for_its_epoch() {
+    let (_, log) = new_log(LogConfig::default());
+    append(&log, transactional((1, 0), 0, &["a"])).unwrap();
+    log.append_as_leader(&[marker((1, 1), true, 0)], LeaderAppend::coordinator(0, 0)).unwrap();
+    let how = LeaderAppend { verification: Some(None), ..LeaderAppend::client(0, 0) };
+    let error = log.append_as_leader(&[transactional((1, 0), 1, &["b"])], how).unwrap_err();
+    assert!(matches!(error, AppendError::Producer(ProducerError::InvalidEpoch { .. })), "{error}");
+}
+
+#[test]
 fn the_last_stable_offset_waits_for_markers_and_their_replication() {
     let (_, log) = new_log(LogConfig::default());
     let high_watermark = |offset| {

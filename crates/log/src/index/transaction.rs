@@ -1,11 +1,12 @@
 //! The transaction index: the aborted transactions whose markers are in the segment, in the markers' order.
 
 use std::io::{self, IoSlice};
+use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::bounds::INDEX_READ_BYTES;
+use crate::bounds::{INDEX_READ_BYTES, TRANSACTIONS_READ_MAX};
 use crate::disk::{self, File};
 use crate::error::StorageError;
 use crate::files::SegmentFile;
@@ -53,7 +54,7 @@ impl AbortedTransaction {
 #[derive(Debug)]
 pub(crate) struct TransactionIndex {
     file: Arc<SegmentFile>,
-    /// Bytes of entries, once they were looked at. Entries are few: they are read when asked for.
+    /// Bytes of entries, once they were looked at. Entries are read when asked for.
     length: Mutex<Option<u64>>,
 }
 
@@ -86,7 +87,42 @@ impl TransactionIndex {
             return Ok(Vec::new());
         }
         let file = self.file.handle()?;
-        read_entries(&*file, length).map_err(|e| self.file.error("read", e))
+        read_entries(&*file, 0..length).map_err(|e| self.file.error("read", e))
+    }
+
+    /// Visits the entries whose markers are at `offset` or later, until `visit` breaks. Every
+    /// `read_committed` fetch comes here, so earlier entries are skipped by bisection.
+    pub(crate) fn visit_from(
+        &self,
+        offset: i64,
+        mut visit: impl FnMut(AbortedTransaction) -> ControlFlow<()>,
+    ) -> Result<ControlFlow<()>, StorageError> {
+        let count = self.known(&mut self.length.lock())? / ENTRY_BYTES as u64;
+        let (mut low, mut high) = (0, count);
+        while high - low > TRANSACTIONS_READ_MAX {
+            let middle = low.midpoint(high);
+            match self.read(middle, 1)?.first().is_some_and(|entry| entry.last_offset < offset) {
+                true => low = middle + 1,
+                false => high = middle,
+            }
+        }
+        for first in (low..count).step_by(TRANSACTIONS_READ_MAX as usize) {
+            let entries = self.read(first, TRANSACTIONS_READ_MAX.min(count - first))?;
+            if entries
+                .into_iter()
+                .filter(|entry| entry.last_offset >= offset)
+                .try_for_each(&mut visit)
+                .is_break()
+            {
+                return Ok(ControlFlow::Break(()));
+            }
+        }
+        Ok(ControlFlow::Continue(()))
+    }
+
+    fn read(&self, first: u64, count: u64) -> Result<Vec<AbortedTransaction>, StorageError> {
+        let bytes = first * ENTRY_BYTES as u64..(first + count) * ENTRY_BYTES as u64;
+        read_entries(&*self.file.handle()?, bytes).map_err(|e| self.file.error("read", e))
     }
 
     /// Forgets transactions whose markers are at `offset` or later.
@@ -128,16 +164,16 @@ impl TransactionIndex {
 
 /// All entries of a transaction index file. An entry cut short at the end is left out; one that cannot be is an error.
 pub fn read_transaction_index(file: &dyn File) -> io::Result<Vec<AbortedTransaction>> {
-    read_entries(file, file.size()?)
+    read_entries(file, 0..file.size()?)
 }
 
-fn read_entries(file: &dyn File, length: u64) -> io::Result<Vec<AbortedTransaction>> {
-    let mut bytes = vec![0; length.min(INDEX_READ_BYTES) as usize];
-    let read = disk::read_up_to_at(file, &mut bytes, 0)?;
+fn read_entries(file: &dyn File, range: Range<u64>) -> io::Result<Vec<AbortedTransaction>> {
+    let mut bytes = vec![0; (range.end - range.start).min(INDEX_READ_BYTES) as usize];
+    let read = disk::read_up_to_at(file, &mut bytes, range.start)?;
     let entry = |(n, bytes)| {
         let damaged =
             || io::Error::new(io::ErrorKind::InvalidData, format!("entry {n} is no aborted transaction"));
         AbortedTransaction::from_bytes(bytes).ok_or_else(damaged)
     };
-    bytes[..read].chunks_exact(ENTRY_BYTES).enumerate().map(entry).collect()
+    (range.start / ENTRY_BYTES as u64..).zip(bytes[..read].chunks_exact(ENTRY_BYTES)).map(entry).collect()
 }

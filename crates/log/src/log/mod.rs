@@ -26,6 +26,7 @@ mod retention;
 mod snapshots;
 mod truncate;
 
+use std::ops::ControlFlow;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
@@ -310,13 +311,17 @@ impl Log {
         let segments = self.segments.load();
         let mut found = Vec::new();
         for segment in &segments[floor(&segments, start_offset)..] {
-            for entry in segment.transaction_index().entries()? {
-                if entry.last_offset >= start_offset && entry.first_offset < end_offset {
+            let visited = segment.transaction_index().visit_from(start_offset, |entry| {
+                if entry.first_offset < end_offset {
                     found.push(entry);
                 }
-                if entry.last_stable_offset >= end_offset {
-                    return Ok(found);
+                match entry.last_stable_offset >= end_offset {
+                    true => ControlFlow::Break(()),
+                    false => ControlFlow::Continue(()),
                 }
+            })?;
+            if visited.is_break() {
+                break;
             }
         }
         Ok(found)

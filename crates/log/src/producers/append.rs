@@ -171,6 +171,8 @@ impl ProducerStates {
             header.attributes.is_transactional() && !self.has_ongoing_transaction(producer_id, epoch);
         match rules.verification {
             Some(guard) if is_start && !self.verifications.is_verified(producer_id, guard) => {
+                // A marker overtook the batch. Producers recover from an old epoch, not from this error.
+                self.get(producer_id).map_or(Ok(()), |state| check_epoch(state, header, rules, false))?;
                 let what = "the batch is not part of a transaction that the coordinator knows";
                 Err(ProducerError::InvalidTransactionState { producer_id, what })
             }
