@@ -152,9 +152,7 @@ impl Machine for Shard {
     fn transaction_rules(write: &Write<'_>) -> TransactionRules {
         match write.transactional_batch() {
             Some(TransactionalBatch::Offsets(producer)) => TransactionRules {
-                verification: producer
-                    .verification
-                    .map(|number| Some(VerificationGuard::from_number(number))),
+                verification: producer.verification.map(|number| number.map(VerificationGuard::from_number)),
                 ..TransactionRules::default()
             },
             Some(TransactionalBatch::Marker(marker)) => {

@@ -110,7 +110,7 @@ async fn verify(
     request: &TxnOffsetCommitRequest<'_>,
     partition: i32,
     version: i16,
-) -> Result<Option<u64>, ErrorCode> {
+) -> Result<Option<Option<u64>>, ErrorCode> {
     let adds = version >= ADDS_SINCE;
     if !adds && !broker.config().transaction_partition_verification_enable {
         return Ok(None);
@@ -125,7 +125,7 @@ async fn verify(
         ..BatchHeader::default()
     };
     let now_ms = broker.environment().clock.now_ms();
-    let Some(guard) = log.log().start_verification(&header, adds, now_ms) else { return Ok(None) };
+    let Some(guard) = log.log().start_verification(&header, adds, now_ms) else { return Ok(Some(None)) };
     let membership = Membership {
         transactional_id: request.transactional_id.to_string(),
         producer_id: request.producer_id,
@@ -134,7 +134,7 @@ async fn verify(
         adds,
     };
     match membership.confirm(broker).await.first().copied().unwrap_or_default() {
-        ErrorCode::NONE => Ok(Some(guard.number())),
+        ErrorCode::NONE => Ok(Some(Some(guard.number()))),
         ErrorCode::PRODUCER_FENCED => Err(ErrorCode::INVALID_PRODUCER_EPOCH),
         ErrorCode::TRANSACTION_ABORTABLE if version < ABORTABLE_SINCE => Err(ErrorCode::INVALID_TXN_STATE),
         // Producers try again after this one, without looking for another coordinator.

@@ -15,8 +15,9 @@ pub struct OffsetsProducer {
     pub producer_id: i64,
     /// Its epoch.
     pub producer_epoch: i16,
-    /// The log's proof that the coordinator of the transaction was asked about this partition.
-    pub verification: Option<u64>,
+    /// `Some` if transactions are verified. It holds the log's proof that the transaction's
+    /// coordinator was asked; without a proof the offsets may only join an open transaction.
+    pub verification: Option<Option<u64>>,
 }
 
 /// A marker that ends a producer's transaction.

@@ -30,11 +30,18 @@ impl TransactionShard {
         error: ErrorCode,
         now: Moment,
     ) -> Vec<TransactionAnswer> {
+        // A scan that has more to write stays due, and would fail again at once.
+        let retry_ms = now.monotonic_ms + TRANSACTION_RETRY_MS;
+        for due_ms in [&mut self.next_timeout_check_ms, &mut self.next_expiry_ms] {
+            if *due_ms <= now.monotonic_ms {
+                *due_ms = retry_ms;
+            }
+        }
         for (id, _) in write.changes {
             let Some(entry) = self.transactions.get_mut(&id) else { continue };
             entry.busy = Busy::No;
             if entry.current.state.is_prepared() {
-                self.agenda.insert((now.monotonic_ms + TRANSACTION_RETRY_MS, id));
+                self.agenda.insert((retry_ms, id));
             } else if entry.current.producer_epoch == NO_PRODUCER_EPOCH {
                 self.transactions.remove(&id);
             }

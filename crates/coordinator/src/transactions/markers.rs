@@ -60,7 +60,9 @@ impl TransactionShard {
         outcomes: Vec<WrittenMarkers>,
     ) -> TransactionStep {
         let mut completed = Vec::new();
-        for outcome in outcomes {
+        // Markers of an earlier epoch may be those of an earlier transaction: below transaction
+        // version 2, the producer's epoch does not tell them apart.
+        for outcome in outcomes.into_iter().filter(|it| it.coordinator_epoch == self.coordinator_epoch) {
             let entry = self.transactions.get_mut(&outcome.transactional_id);
             let Some(entry) = entry.filter(|entry| entry.is_decided()) else { continue };
             let current = &mut entry.current;

@@ -113,8 +113,7 @@ struct Waiting {
 }
 
 impl Entry {
-    /// Whether the transaction is decided and not completed. Its markers may have been written since it was put down as
-    /// such: whoever sent them for an earlier leader epoch tells it as well.
+    /// Whether the transaction is decided and not completed.
     fn is_decided(&self) -> bool {
         self.current.state.is_prepared() && self.busy == Busy::No
     }

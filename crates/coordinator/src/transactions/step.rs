@@ -96,6 +96,8 @@ pub struct WrittenMarkers {
     pub producer_id: i64,
     /// The epoch that the markers had.
     pub producer_epoch: i16,
+    /// The epoch of the coordinator that handed them out.
+    pub coordinator_epoch: i32,
     /// Where no marker is needed any more. All others are tried again.
     pub written: Vec<(Box<str>, i32)>,
 }

@@ -108,3 +108,36 @@ fn what_cannot_be_written_has_not_happened() {
     assert_eq!(it.end("t", producer, true), Err(ErrorCode::NOT_COORDINATOR));
     assert_eq!(it.state("t"), "Ongoing");
 }
+
+#[test]
+fn a_late_report_of_markers_does_not_complete_the_next_transaction() {
+    let mut it = Coordinator::new(0);
+    let producer = it.init("t", None).unwrap();
+    it.add("t", producer, "a");
+    it.end("t", producer, true).unwrap();
+    let late = it.take_markers();
+    it.fail_over();
+    it.run_timers();
+    let again = it.take_markers();
+    it.write_markers(&again, true);
+    it.add("t", producer, "a");
+    it.end("t", producer, true).unwrap();
+    it.write_markers(&late, true);
+    assert_eq!(it.state("t"), "PrepareCommit");
+}
+
+#[test]
+fn many_time_outs_wait_for_a_log_that_refuses_appends() {
+    let mut it = Coordinator::new(2);
+    let ids: Vec<_> = (0..150).map(|number| format!("t{number}")).collect();
+    for id in &ids {
+        let producer = it.init(id, None).unwrap();
+        it.add(id, producer, "a");
+    }
+    for (error, state) in [(Some(ErrorCode::NOT_ENOUGH_REPLICAS), "Ongoing"), (None, "PrepareAbort")] {
+        it.append_error = error;
+        it.now_ms += 75_000;
+        it.run_timers();
+        assert!(ids.iter().all(|id| it.state(id) == state));
+    }
+}

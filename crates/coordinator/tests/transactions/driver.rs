@@ -113,7 +113,9 @@ impl Coordinator {
 
     /// Does what is due now.
     pub(crate) fn run_timers(&mut self) {
+        let mut steps = 0..1_000;
         while self.shard.next_deadline_ms().is_some_and(|deadline_ms| deadline_ms <= self.now_ms) {
+            assert!(steps.next().is_some(), "the timer stays due");
             let step = self.shard.on_timer(self.moment());
             self.carry_out(step);
         }
@@ -211,6 +213,7 @@ impl Coordinator {
             transactional_id: markers.transactional_id.clone(),
             producer_id: markers.producer_id,
             producer_epoch: markers.producer_epoch,
+            coordinator_epoch: markers.coordinator_epoch,
             written: if succeeds { markers.partitions.clone() } else { Vec::new() },
         });
         let outcomes = outcomes.collect();

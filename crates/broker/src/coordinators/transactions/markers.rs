@@ -144,9 +144,11 @@ impl Shipments {
             for (leader, topics) in by_leader {
                 shipments.markers.entry(leader).or_default().push(marker(&markers, topics));
             }
-            let (producer_id, producer_epoch) = (markers.producer_id, markers.producer_epoch);
-            let transactional_id = markers.transactional_id;
-            let outcome = WrittenMarkers { transactional_id, producer_id, producer_epoch, written };
+            let TransactionMarkers {
+                transactional_id, producer_id, producer_epoch, coordinator_epoch, ..
+            } = markers;
+            let outcome =
+                WrittenMarkers { transactional_id, producer_id, producer_epoch, coordinator_epoch, written };
             shipments.sent.insert((producer_id, producer_epoch), Sent { outcome, awaited });
         }
         shipments
