@@ -15,6 +15,7 @@ use klamm_security::acl::Operation;
 use super::transaction_reply::{self, known_error};
 use crate::connections::request::{Fault, HandlerResult, RequestContext};
 use crate::coordinators::internal_topics::is_internal;
+use crate::coordinators::transactions::membership::{add_here, retry_deadline};
 use crate::coordinators::transactions::{Reply, error_of, markers};
 use crate::security::authorization::Resource;
 
@@ -51,13 +52,18 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         (transaction.into_static(), answer)
     });
     let answers: Vec<_> = answers.collect();
+    let (broker, deadline) = (context.broker.clone(), retry_deadline(context.broker));
     context.respond_after(async move {
         let mut results = Vec::with_capacity(answers.len());
         for (transaction, answer) in answers {
             let errors = match answer {
                 Answer::Known(errors) => errors,
                 Answer::Awaited(reply) => {
-                    let error = error_of(markers::wait(reply).await.ok_or(Fault::Stopping)?);
+                    let mut error = error_of(markers::wait(reply).await.ok_or(Fault::Stopping)?);
+                    if error == ErrorCode::CONCURRENT_TRANSACTIONS {
+                        let (producer, added) = (producer(&transaction), partitions(&transaction));
+                        error = add_here(&broker, &producer, added, client_version(version), deadline).await;
+                    }
                     vec![known_error(error, version, FENCED_SINCE); partitions(&transaction).count()]
                 }
             };
@@ -110,11 +116,7 @@ fn add(context: &RequestContext<'_>, transaction: &AddPartitionsToTxnTransaction
         return Answer::Known(errors);
     }
     let id = &transaction.transactional_id;
-    let producer = TransactionalProducer {
-        transactional_id: id,
-        producer_id: transaction.producer_id,
-        producer_epoch: transaction.producer_epoch,
-    };
+    let producer = producer(transaction);
     if transaction.verify_only {
         let at = context.broker.transaction_partition(id);
         let verified = context
@@ -124,10 +126,21 @@ fn add(context: &RequestContext<'_>, transaction: &AddPartitionsToTxnTransaction
         let all = |error| vec![error; partitions(transaction).count()];
         return Answer::Known(verified.unwrap_or_else(all));
     }
-    let client_version = if context.version >= BROKERS_SINCE { ADDING_VERSION } else { 0 };
     Answer::Awaited(transaction_reply::call(context, id, |shard, caller| {
-        shard.add_partitions(caller, &producer, partitions(transaction), client_version)
+        shard.add_partitions(caller, &producer, partitions(transaction), client_version(context.version))
     }))
+}
+
+fn producer<'t>(transaction: &'t AddPartitionsToTxnTransaction<'_>) -> TransactionalProducer<'t> {
+    TransactionalProducer {
+        transactional_id: &transaction.transactional_id,
+        producer_id: transaction.producer_id,
+        producer_epoch: transaction.producer_epoch,
+    }
+}
+
+fn client_version(api_version: i16) -> i16 {
+    if api_version >= BROKERS_SINCE { ADDING_VERSION } else { 0 }
 }
 
 fn result(

@@ -1,11 +1,9 @@
-//! What the handlers of transaction requests share: calling the coordinator, and answering when it does.
+//! What the handlers of transaction requests share: calling the coordinator, and its errors in old versions.
 
-use klamm_coordinator::{
-    RequestContext as ShardContext, TransactionResponse, TransactionShard, TransactionStep,
-};
-use klamm_protocol::{Encode, ErrorCode};
+use klamm_coordinator::{RequestContext as ShardContext, TransactionShard, TransactionStep};
+use klamm_protocol::ErrorCode;
 
-use crate::connections::request::{Fault, HandlerResult, RequestContext};
+use crate::connections::request::RequestContext;
 use crate::coordinators::driver::moment;
 use crate::coordinators::transactions::Reply;
 
@@ -18,21 +16,6 @@ pub(crate) fn call(
     let broker = context.broker;
     let partition = broker.transaction_partition(transactional_id);
     broker.transactions().call(moment(broker.environment()), partition, input)
-}
-
-/// Answers with what `answer` makes of the reply. Later requests of the connection wait for it: what they ask may depend
-/// on it.
-pub(crate) fn respond<M: Encode + 'static>(
-    context: &RequestContext<'_>,
-    reply: Reply,
-    answer: impl FnOnce(TransactionResponse) -> M + 'static,
-) -> HandlerResult {
-    match reply {
-        Reply::Now(response) => context.respond(&answer(response)),
-        Reply::Later(receiver) => {
-            context.respond_after(async move { Ok(answer(receiver.await.map_err(|_| Fault::Stopping)?)) })
-        }
-    }
 }
 
 /// The error as a request of this version knows it: before `fenced_since` a fenced producer has an invalid epoch.

@@ -25,6 +25,8 @@ pub(crate) struct Hosted<M: Machine> {
     /// When the machine's timer is due, on the monotonic clock; `i64::MAX` for never.
     deadline_ms: AtomicI64,
     rescheduled: Arc<Notify>,
+    /// Notified whenever records of the machine are committed.
+    pub(super) commits: Arc<Notify>,
 }
 
 struct State<M: Machine> {
@@ -57,7 +59,16 @@ impl<M: Machine> Hosted<M> {
             image: Arc::default(),
         });
         let deadline_ms = AtomicI64::new(i64::MAX);
-        Self { partition, leader_epoch, settings, environment, state, deadline_ms, rescheduled }
+        Self {
+            partition,
+            leader_epoch,
+            settings,
+            environment,
+            state,
+            deadline_ms,
+            rescheduled,
+            commits: Arc::default(),
+        }
     }
 
     pub(super) fn partition(&self) -> &Arc<Partition> {
@@ -182,6 +193,7 @@ impl<M: Machine> Hosted<M> {
                 state.machine.appended(write, appended.base_offset, now);
                 if appended.is_settled() {
                     answers.extend(state.machine.committed(appended.end_offset, now));
+                    self.commits.notify_waiters();
                 } else {
                     self.watch_commit(appended);
                 }
@@ -214,6 +226,7 @@ impl<M: Machine> Hosted<M> {
             let mut state = hosted.state.lock();
             let answers = state.machine.committed(appended.end_offset, moment(&hosted.environment));
             state.deliver_all(answers);
+            hosted.commits.notify_waiters();
             hosted.reschedule(&state);
         });
     }

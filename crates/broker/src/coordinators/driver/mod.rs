@@ -88,6 +88,11 @@ impl<M: Machine> Coordinator<M> {
         }
     }
 
+    /// Returns the signal that a partition's machine gives after each commit.
+    pub(crate) fn commits(&self, partition: i32) -> Arc<Notify> {
+        self.machine(partition).map(|machine| machine.commits.clone()).unwrap_or_default()
+    }
+
     /// Reads the state of each machine in turn.
     pub(crate) fn read_all<T, E>(&self, mut read: impl FnMut(&M) -> Result<T, E>) -> Result<Vec<T>, E> {
         self.all().iter().map(|machine| machine.read(&mut read)).collect()

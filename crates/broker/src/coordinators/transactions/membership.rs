@@ -12,7 +12,7 @@ use klamm_protocol::messages::AddPartitionsToTxnRequest;
 use klamm_protocol::messages::add_partitions_to_txn_request::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
 };
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use super::{error_of, markers};
 use crate::broker::Broker;
@@ -38,13 +38,9 @@ impl Membership {
     /// Asks the coordinator. Returns an error code for each partition, in their order. While the producer's last
     /// transaction still ends, its next one waits a little here: its client would wait longer.
     pub(crate) async fn confirm(&self, broker: &Arc<Broker>) -> Vec<ErrorCode> {
-        let milliseconds = |ms: i32| Duration::from_millis(ms.max(0) as u64);
-        let (patience, pause) = {
-            let config = broker.config();
-            let patience = config.add_partitions_to_txn_retry_backoff_max_ms.min(config.request_timeout_ms);
-            (milliseconds(patience), milliseconds(config.add_partitions_to_txn_retry_backoff_ms))
-        };
-        let deadline = Instant::now() + patience;
+        let deadline = retry_deadline(broker);
+        let pause =
+            Duration::from_millis(broker.config().add_partitions_to_txn_retry_backoff_ms.max(0) as u64);
         loop {
             let confirmed = self.ask(broker).await;
             let is_ending = confirmed.contains(&ErrorCode::CONCURRENT_TRANSACTIONS);
@@ -82,20 +78,18 @@ impl Membership {
                 broker.transactions().read(partition, |shard| shard.verify_partitions(&producer, partitions));
             return verified.unwrap_or_else(|error| self.all(error));
         }
-        let reply = broker.transactions().call(moment(broker.environment()), partition, |shard, context| {
-            shard.add_partitions(context, &producer, partitions, ADDING_VERSION)
-        });
-        self.all(markers::wait(reply).await.map_or(ErrorCode::NOT_COORDINATOR, error_of))
+        self.all(add_here(broker, &producer, partitions, ADDING_VERSION, retry_deadline(broker)).await)
     }
 
     async fn ask_at(&self, broker: &Arc<Broker>, leader_id: i32) -> Vec<ErrorCode> {
         let Some((host, port)) = broker.peer_address(leader_id) else {
             return self.all(ErrorCode::COORDINATOR_NOT_AVAILABLE);
         };
-        let topics = self.partitions.iter().map(|(topic, index)| AddPartitionsToTxnTopic {
-            name: topic.as_str().into(),
-            partitions: vec![*index],
-        });
+        let topics =
+            self.partitions.chunk_by(|one, next| one.0 == next.0).map(|of_topic| AddPartitionsToTxnTopic {
+                name: of_topic[0].0.as_str().into(),
+                partitions: of_topic.iter().map(|(_, index)| *index).collect(),
+            });
         let transaction = AddPartitionsToTxnTransaction {
             transactional_id: self.transactional_id.as_str().into(),
             producer_id: self.producer_id,
@@ -129,5 +123,39 @@ impl Membership {
             found.map_or(ErrorCode::UNKNOWN_SERVER_ERROR, |result| result.partition_error_code)
         };
         self.partitions.iter().map(code_of).collect()
+    }
+}
+
+/// Returns the time until which a request may wait for its producer's last transaction to end.
+pub(crate) fn retry_deadline(broker: &Broker) -> Instant {
+    let config = broker.config();
+    let patience_ms = config.add_partitions_to_txn_retry_backoff_max_ms.min(config.request_timeout_ms);
+    Instant::now() + Duration::from_millis(patience_ms.max(0) as u64)
+}
+
+/// Adds partitions to a transaction that this broker coordinates.
+///
+/// A producer begins its next transaction while the markers of the last one are being written.
+/// The request waits for them until `deadline`, because CONCURRENT_TRANSACTIONS would cost the
+/// producer a back-off of 20 ms or more in every transaction.
+pub(crate) async fn add_here<'p>(
+    broker: &Broker,
+    producer: &TransactionalProducer<'_>,
+    partitions: impl IntoIterator<Item = (&'p str, i32)> + Clone,
+    client_version: i16,
+    deadline: Instant,
+) -> ErrorCode {
+    let at = broker.transaction_partition(producer.transactional_id);
+    let commits = broker.transactions().commits(at);
+    loop {
+        let committed = commits.notified();
+        let reply = broker.transactions().call(moment(broker.environment()), at, |shard, context| {
+            shard.add_partitions(context, producer, partitions.clone(), client_version)
+        });
+        let error = markers::wait(reply).await.map_or(ErrorCode::NOT_COORDINATOR, error_of);
+        if error != ErrorCode::CONCURRENT_TRANSACTIONS || Instant::now() >= deadline {
+            return error;
+        }
+        let _ = timeout_at(deadline, committed).await;
     }
 }
