@@ -1,8 +1,9 @@
 //! What the log says about a consumer group.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use imbl::OrdMap;
 use klamm_protocol::Uuid;
 use klamm_protocol::coordinator_record::{GroupKey, GroupValue};
 use klamm_protocol::messages::ConsumerGroupCurrentMemberAssignmentValue;
@@ -26,24 +27,25 @@ pub(crate) struct ResolvedRegex {
     pub(crate) resolved_ms: i64,
 }
 
-/// A consumer group without its deadlines. Cloning it costs a pointer for each member.
+/// A consumer group without its deadlines. Each heartbeat that changes something works on a clone,
+/// so the maps that grow with the group share their structure.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct State {
     pub(crate) epoch: i32,
     pub(crate) metadata_hash: i64,
-    pub(crate) members: BTreeMap<Arc<str>, Arc<Member>>,
+    pub(crate) members: OrdMap<Arc<str>, Arc<Member>>,
     /// Member ids by instance id.
-    pub(crate) static_members: BTreeMap<Arc<str>, Arc<str>>,
+    pub(crate) static_members: OrdMap<Arc<str>, Arc<str>>,
     /// The group's epoch that the target assignment is for.
     pub(crate) assignment_epoch: i32,
     /// When the target assignment was computed, by the wall clock; 0 where the next may follow at once.
     pub(crate) assigned_ms: i64,
     /// By member id.
-    pub(crate) targets: BTreeMap<Arc<str>, Arc<Partitions>>,
+    pub(crate) targets: OrdMap<Arc<str>, Arc<Partitions>>,
     pub(crate) regexes: BTreeMap<Arc<str>, Arc<ResolvedRegex>>,
     pub(crate) subscriptions: Subscriptions,
-    /// Who holds a partition, or has yet to give it up. Shared, because most decisions leave it as it is.
-    owners: Arc<HashMap<(Uuid, i32), Arc<str>>>,
+    /// Who holds a partition, or has yet to give it up.
+    owners: OrdMap<(Uuid, i32), Arc<str>>,
     /// Whether the log has a record of the group's topics as Kafka wrote them before 4.1.
     pub(crate) has_partition_metadata: bool,
 }
@@ -53,14 +55,14 @@ impl Default for State {
         Self {
             epoch: FIRST_EPOCH,
             metadata_hash: 0,
-            members: BTreeMap::new(),
-            static_members: BTreeMap::new(),
+            members: OrdMap::new(),
+            static_members: OrdMap::new(),
             assignment_epoch: FIRST_EPOCH,
             assigned_ms: 0,
-            targets: BTreeMap::new(),
+            targets: OrdMap::new(),
             regexes: BTreeMap::new(),
             subscriptions: Subscriptions::default(),
-            owners: Arc::default(),
+            owners: OrdMap::new(),
             has_partition_metadata: false,
         }
     }
@@ -132,26 +134,31 @@ impl State {
 
     /// Changes a member, or a new one, and everything that is counted of it.
     fn change_member(&mut self, member_id: &str, change: impl FnOnce(&mut Member)) {
-        let (id, mut member) = match self.members.remove_entry(member_id) {
-            Some((id, member)) => {
-                self.uncount(&member);
-                (id, member)
-            }
-            None => {
-                let id: Arc<str> = member_id.into();
-                (Arc::clone(&id), Arc::new(Member::new(id)))
-            }
-        };
-        change(Arc::make_mut(&mut member));
-        self.subscriptions.add(&member.subscription);
+        let before = self.members.get(member_id).cloned();
+        let mut member = before.as_deref().cloned().unwrap_or_else(|| Member::new(member_id.into()));
+        change(&mut member);
+        // In a rebalance most members change nothing but their epoch.
+        let counts_the_same = before.as_ref().is_some_and(|before| {
+            before.subscription == member.subscription && before.held().eq(member.held())
+        });
+        if !counts_the_same {
+            before.iter().for_each(|before| self.uncount(before));
+            self.subscriptions.add(&member.subscription);
+        }
+        self.claim(&member);
+        self.members.insert(Arc::clone(&member.id), Arc::new(member));
+    }
+
+    /// Enters the member as the holder of its instance id and its partitions.
+    fn claim(&mut self, member: &Member) {
         if let Some(instance_id) = &member.subscription.instance_id {
-            self.static_members.insert(Arc::clone(instance_id), Arc::clone(&id));
+            self.static_members.insert(Arc::clone(instance_id), Arc::clone(&member.id));
         }
-        if member.held().next().is_some() {
-            let owners = Arc::make_mut(&mut self.owners);
-            owners.extend(member.held().map(|partition| (partition, Arc::clone(&id))));
+        for partition in member.held() {
+            if self.owners.get(&partition) != Some(&member.id) {
+                self.owners.insert(partition, Arc::clone(&member.id));
+            }
         }
-        self.members.insert(id, member);
     }
 
     fn remove_member(&mut self, member_id: &str) {
@@ -167,12 +174,9 @@ impl State {
         {
             self.static_members.remove(instance_id);
         }
-        if member.held().next().is_some() {
-            let owners = Arc::make_mut(&mut self.owners);
-            for partition in member.held() {
-                if owners.get(&partition) == Some(&member.id) {
-                    owners.remove(&partition);
-                }
+        for partition in member.held() {
+            if self.owners.get(&partition) == Some(&member.id) {
+                self.owners.remove(&partition);
             }
         }
     }
