@@ -124,8 +124,9 @@ pub(crate) const SHARE_COORDINATOR_ATTEMPTS_MAX: usize = 9;
 /// The first wait before it is asked again; each further one is twice as long.
 pub(crate) const SHARE_COORDINATOR_RETRY_MS_MIN: u64 = 20;
 
-/// How often a record is written to a dead-letter topic. Then it is dropped with a warning.
-pub(crate) const DEAD_LETTER_ATTEMPTS_MAX: usize = 5;
+/// How often a record is written to a dead-letter topic: long enough for a failover.
+/// Then it is dropped with a warning.
+pub(crate) const DEAD_LETTER_ATTEMPTS_MAX: usize = 30;
 
 /// The wait before it is written again.
 pub(crate) const DEAD_LETTER_RETRY_MS: u64 = 1000;

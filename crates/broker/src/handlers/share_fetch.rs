@@ -218,11 +218,13 @@ impl ShareFetch {
     /// The frame: of a session only what is new, and what was acknowledged.
     fn answer(
         &self,
-        taken: Vec<(SessionPartition, Taken)>,
+        mut taken: Vec<(SessionPartition, Taken)>,
         mut acknowledged: Acknowledged,
     ) -> Result<Response, Fault> {
         let (mut slices, mut leaders) = (Vec::new(), BTreeSet::new());
         let mut responses: Vec<ShareFetchableTopicResponse<'static>> = Vec::new();
+        // The answer lists partitions by topic, and the slices have to be in the same order.
+        taken.sort_by_key(|(at, _)| at.topic_id);
         for (at, taken) in taken {
             let (has_records, is_error) = (taken.slice.is_some(), taken.error_code.is_error());
             let mut sessions = self.broker.shared_partitions().sessions();

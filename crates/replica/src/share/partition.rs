@@ -140,6 +140,12 @@ impl SharePartition {
         self.start_offset
     }
 
+    /// The first offset that was never delivered.
+    #[must_use]
+    pub fn next_offset(&self) -> i64 {
+        self.next_offset
+    }
+
     /// How many records are in flight, finished ones behind others included.
     #[must_use]
     pub fn in_flight_count(&self) -> i64 {

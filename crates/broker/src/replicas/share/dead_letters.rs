@@ -71,42 +71,38 @@ impl SharedPartition {
         let settings = ShareSettings::of(&self.key().group_id, &broker.image(), &broker.config());
         let topic = settings.dead_letter_topic.as_deref().ok_or(BuryError::NoTopic)?;
         check_topic(broker, topic).await?;
-        let originals = if settings.copies_dead_letters { self.originals(letter) } else { Vec::new() };
-        for batch in self.batches(letter, &originals, broker, topic) {
-            let mut attempt = 1;
-            while let Err(error) = produce(broker, topic, self.partition.index(), &batch).await {
-                if attempt == DEAD_LETTER_ATTEMPTS_MAX {
-                    return Err(error);
-                }
-                attempt += 1;
-                tokio::time::sleep(Duration::from_millis(DEAD_LETTER_RETRY_MS)).await;
+        let mut rest = *letter;
+        while rest.first_offset <= rest.last_offset {
+            let (originals, last_offset) = match settings.copies_dead_letters {
+                true => self.originals(&rest),
+                false => (Vec::new(), rest.last_offset),
+            };
+            for batch in self.batches(&DeadLetter { last_offset, ..rest }, &originals, broker, topic) {
+                produce_with_retries(broker, topic, self.partition.index(), &batch).await?;
             }
+            rest.first_offset = last_offset + 1;
         }
         Ok(())
     }
 
-    /// Keys and values of the records, as far as the log still has them.
-    fn originals(&self, letter: &DeadLetter) -> Vec<Original> {
-        let (mut originals, mut next) = (Vec::new(), letter.first_offset);
-        while next <= letter.last_offset
-            && let Ok(bytes) = self.partition.read_bytes(next, READ_BYTES)
-        {
-            let from = next;
-            for batch in any_batches(&bytes).map_while(Result::ok) {
-                next = batch.last_offset() + 1;
-                let Ok(mut records) = batch.records(DecompressLimits::default()) else { continue };
-                while let Ok(Some(record)) = records.next_record() {
-                    if (from..=letter.last_offset).contains(&record.offset) {
-                        let copy = |bytes: Option<&[u8]>| bytes.map(<[u8]>::to_vec);
-                        originals.push((record.offset, copy(record.key), copy(record.value)));
-                    }
+    /// Returns the keys and values that one read of the log yields, and the last offset it covers.
+    fn originals(&self, letter: &DeadLetter) -> (Vec<Original>, i64) {
+        let (mut originals, mut last_offset) = (Vec::new(), letter.last_offset);
+        let bytes = self.partition.read_bytes(letter.first_offset, READ_BYTES).unwrap_or_default();
+        for batch in any_batches(&bytes).map_while(Result::ok) {
+            last_offset = batch.last_offset().clamp(letter.first_offset, letter.last_offset);
+            let Ok(mut records) = batch.records(DecompressLimits::default()) else { continue };
+            while let Ok(Some(record)) = records.next_record() {
+                if (letter.first_offset..=letter.last_offset).contains(&record.offset) {
+                    let copy = |bytes: Option<&[u8]>| bytes.map(<[u8]>::to_vec);
+                    originals.push((record.offset, copy(record.key), copy(record.value)));
                 }
             }
-            if next == from {
+            if last_offset == letter.last_offset {
                 break;
             }
         }
-        originals
+        (originals, last_offset)
     }
 
     /// One record for each that was given up, in batches that the topic takes.
@@ -177,6 +173,22 @@ async fn check_topic(broker: &Broker, topic: &str) -> Result<(), BuryError> {
     let allows = image.configs.get(&ConfigResource::topic(topic), TOPIC_ALLOWS);
     let allows = allows.is_some_and(|text| text.trim().eq_ignore_ascii_case("true"));
     if allows { Ok(()) } else { Err(BuryError::NotAllowed) }
+}
+
+async fn produce_with_retries(
+    broker: &Broker,
+    topic: &str,
+    source_index: i32,
+    batch: &[u8],
+) -> Result<(), BuryError> {
+    for _ in 1..DEAD_LETTER_ATTEMPTS_MAX {
+        match produce(broker, topic, source_index, batch).await {
+            Ok(()) => return Ok(()),
+            Err(BuryError::Refused(code)) if !code.is_retriable() => return Err(BuryError::Refused(code)),
+            Err(_) => tokio::time::sleep(Duration::from_millis(DEAD_LETTER_RETRY_MS)).await,
+        }
+    }
+    produce(broker, topic, source_index, batch).await
 }
 
 /// Writes a batch to the dead-letter topic, as any producer would.

@@ -7,7 +7,7 @@ use klamm_protocol::ErrorCode;
 use klamm_replica::Wanted;
 use klamm_replica::share::{AcquiredRecords, Acquisition, FetchedBatches, SharePartition, mark_aborted};
 
-use super::log_batches::{log_batches, narrow};
+use super::log_batches::{Reach, log_batches, narrow};
 use super::settings::ShareSettings;
 use super::shared_partition::{Phase, SharedPartition};
 use crate::metrics::Traffic;
@@ -97,8 +97,10 @@ impl SharedPartition {
             }
             error_code => return Taken::failed(error_code),
         }
-        let Some(slice) = fetched.slice else { return Taken::default() };
-        let mut batches = match log_batches(&slice) {
+        let Some(mut slice) = fetched.slice else { return Taken::default() };
+        let records_max = wish.acquisition.records_max.min(settings.records.max_record_locks);
+        let reach = Reach { fetch_offset, next_offset: machine.next_offset(), records_max };
+        let mut batches = match log_batches(&mut slice, reach) {
             Ok(batches) => batches,
             Err(error) => {
                 let (topic, index) = (self.partition.topic(), self.partition.index());

@@ -1,51 +1,85 @@
 //! The batches that a share group is given, read from the log's files.
+//!
+//! A fetch may allow 50 MB and acquire 500 records of them. Only the heads of batches are read, and
+//! only as far as records can be acquired.
 
 use std::io;
 
 use klamm_net::FileSlice;
-use klamm_records::{AnyBatch, ControlType, DecompressLimits, any_batches};
+use klamm_records::{AnyBatch, BatchError, BatchHeader, ControlType, DecompressLimits};
 use klamm_replica::share::{AcquiredRecords, LogBatch};
 
-/// The whole batches of a part of the log. What cannot be read as batches is an error, as it is to every consumer.
-pub(super) fn log_batches(slice: &FileSlice) -> io::Result<Vec<LogBatch>> {
-    let mut bytes = vec![0; slice.length];
+/// Bytes read at a time, so that small batches share a system call.
+const WINDOW_BYTES: usize = 8 * 1024;
+/// Enough for the header of any batch, and for a whole transaction marker.
+const HEAD_BYTES: usize = 256;
+
+/// The offsets that a member may acquire.
+#[derive(Clone, Copy)]
+pub(super) struct Reach {
+    pub(super) fetch_offset: i64,
+    /// The first offset that was never delivered.
+    pub(super) next_offset: i64,
+    /// The number of records wanted from there on.
+    pub(super) records_max: i64,
+}
+
+/// Returns the batches within reach and cuts the slice off behind them.
+pub(super) fn log_batches(slice: &mut FileSlice, reach: Reach) -> io::Result<Vec<LogBatch>> {
+    let (mut batches, mut window, mut window_start) = (Vec::new(), Vec::new(), 0);
+    let (mut position, mut offset, mut wanted) = (0, reach.fetch_offset, reach.records_max);
+    while position < slice.length && wanted > 0 {
+        if window_start + window.len() < slice.length.min(position + HEAD_BYTES) {
+            (window, window_start) = (read_window(slice, position)?, position);
+        }
+        let head = read_head(&window[position - window_start..], offset);
+        let (batch, size) = head.filter(|(_, size)| position + size <= slice.length).ok_or_else(|| {
+            io::Error::new(io::ErrorKind::InvalidData, format!("the batch at offset {offset} is damaged"))
+        })?;
+        batches.push(LogBatch { position, ..batch });
+        position += size;
+        offset = batch.last_offset + 1;
+        wanted -= (offset - batch.base_offset.max(reach.next_offset)).max(0);
+    }
+    slice.length = position;
+    Ok(batches)
+}
+
+fn read_window(slice: &FileSlice, position: usize) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![0; WINDOW_BYTES.min(slice.length - position)];
     let mut filled = 0;
     while filled < bytes.len() {
-        match slice.source.read_at(&mut bytes[filled..], slice.position + filled as u64)? {
+        match slice.source.read_at(&mut bytes[filled..], slice.position + (position + filled) as u64)? {
             0 => return Err(io::ErrorKind::UnexpectedEof.into()),
             count => filled += count,
         }
     }
-    let (mut batches, mut position, mut next_offset) = (Vec::new(), 0, None);
-    for batch in any_batches(&bytes) {
-        let batch = batch.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
-        let mut read = read_batch(&batch, next_offset);
-        read.position = position;
-        position += batch.bytes().len();
-        next_offset = Some(read.last_offset + 1);
-        batches.push(read);
-    }
-    Ok(batches)
+    Ok(bytes)
 }
 
-fn read_batch(batch: &AnyBatch<'_>, next_offset: Option<i64>) -> LogBatch {
-    let last_offset = batch.last_offset();
-    let AnyBatch::V2(whole) = batch else {
-        // Old formats name only the last offset.
-        let base_offset = next_offset.unwrap_or(last_offset);
-        return LogBatch { base_offset, last_offset, ..LogBatch::default() };
+/// Returns the batch at the front of `bytes` and its size. `offset` follows the batch before it.
+fn read_head(bytes: &[u8], offset: i64) -> Option<(LogBatch, usize)> {
+    let header = match BatchHeader::parse(bytes) {
+        Err(BatchError::Magic(0 | 1)) => return read_legacy_head(bytes, offset),
+        parsed => parsed.ok()?,
     };
-    let header = whole.header();
-    let attributes = header.attributes;
-    let transactional_producer = attributes.is_transactional().then_some(header.producer_id);
-    let is_abort_marker = attributes.is_control() && is_abort(batch);
-    LogBatch {
+    let batch = LogBatch {
         base_offset: header.base_offset,
-        last_offset,
-        transactional_producer,
-        is_abort_marker,
+        last_offset: header.last_offset(),
+        transactional_producer: header.attributes.is_transactional().then_some(header.producer_id),
+        is_abort_marker: header.attributes.is_control() && is_abort(&AnyBatch::parse(bytes).ok()?),
         ..LogBatch::default()
-    }
+    };
+    Some((batch, header.size()))
+}
+
+/// The formats before Kafka 0.11 name only a batch's last offset.
+fn read_legacy_head(bytes: &[u8], base_offset: i64) -> Option<(LogBatch, usize)> {
+    let (last_offset, rest) = bytes.split_first_chunk()?;
+    let length = usize::try_from(i32::from_be_bytes(*rest.first_chunk()?)).ok()?;
+    let batch =
+        LogBatch { base_offset, last_offset: i64::from_be_bytes(*last_offset), ..LogBatch::default() };
+    Some((batch, BatchHeader::LOG_OVERHEAD + length))
 }
 
 fn is_abort(batch: &AnyBatch<'_>) -> bool {

@@ -90,7 +90,7 @@ impl SharedPartition {
         let request = ShareStateRequest::Read { leader_epoch: self.leader_epoch };
         let loaded = match broker.ask_share_coordinator(&self.key, request).await {
             Ok(ShareStateReply::State { state_epoch, start_offset, batches }) => {
-                self.begin(&broker, state_epoch, start_offset, &batches)
+                self.begin(&broker, state_epoch, start_offset, &batches).await
             }
             Ok(_) => Err(ErrorCode::UNKNOWN_SERVER_ERROR),
             Err(error) => Err(of_coordinator(error)),
@@ -104,9 +104,9 @@ impl SharedPartition {
         }
     }
 
-    fn begin(
+    async fn begin(
         &self,
-        broker: &Broker,
+        broker: &Arc<Broker>,
         state_epoch: i32,
         start_offset: i64,
         batches: &[ShareStateBatch],
@@ -114,7 +114,7 @@ impl SharedPartition {
         let settings = ShareSettings::of(&self.key.group_id, &broker.image(), &broker.config());
         let start_offset = match start_offset {
             0.. => start_offset,
-            _ => self.first_offset(settings.offset_reset, broker.environment().clock.now_ms())?,
+            _ => self.choose_start(broker, settings.offset_reset, state_epoch).await?,
         };
         let batches: Option<Vec<_>> = batches.iter().map(read_state).collect();
         let epochs = (self.leader_epoch, state_epoch);
@@ -133,6 +133,33 @@ impl SharedPartition {
             *phase = Phase::Active(Box::new(machine));
         }
         Ok(letters)
+    }
+
+    /// Chooses the start offset of a partition that has none.
+    ///
+    /// Kafka stores it with the first acknowledgement. `latest` is stored at once here: the next
+    /// leader would choose a later offset, and the records in between would never be delivered.
+    async fn choose_start(
+        &self,
+        broker: &Arc<Broker>,
+        reset: OffsetReset,
+        state_epoch: i32,
+    ) -> Result<i64, ErrorCode> {
+        let start_offset = self.first_offset(reset, broker.environment().clock.now_ms())?;
+        if reset == OffsetReset::Latest {
+            let change = ShareStateChange {
+                state_epoch,
+                leader_epoch: self.leader_epoch,
+                start_offset,
+                delivery_complete_count: 0,
+                batches: Vec::new(),
+            };
+            broker
+                .ask_share_coordinator(&self.key, ShareStateRequest::Write(change))
+                .await
+                .map_err(of_coordinator)?;
+        }
+        Ok(start_offset)
     }
 
     /// Where a group begins that has never consumed the partition.
