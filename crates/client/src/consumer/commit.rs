@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use klamm_protocol::ErrorCode;
 
 use super::group::offsets::{self, Committer, GroupOffset, OffsetsError};
-use super::{Event, Shared, State};
+use super::{Shared, State};
 use crate::{RequestError, TopicPartition};
 
 /// Why offsets are not committed.
@@ -86,9 +86,8 @@ fn check_membership(
     state: &State,
     offsets: &BTreeMap<TopicPartition, GroupOffset>,
 ) -> Result<(), CommitError> {
-    let has_unknown_loss = || state.notices.iter().any(|notice| matches!(notice, Ok(Event::Lost(_))));
     let is_nobody = !offsets.is_empty() && state.committer.generation < 0;
-    if !state.topics.is_empty() && (is_nobody || has_unknown_loss()) {
+    if !state.topics.is_empty() && (is_nobody || state.has_unreported_loss()) {
         return Err(CommitError::Refused { code: ErrorCode::ILLEGAL_GENERATION, partition: None });
     }
     Ok(())

@@ -153,6 +153,15 @@ impl State {
         is_subscribed
     }
 
+    /// Whether partitions are gone that the application still takes for its own.
+    fn has_unreported_loss(&self) -> bool {
+        self.notices.iter().any(|notice| match notice {
+            Ok(Event::Lost(_)) => true,
+            Ok(Event::Revoked(_)) => self.revocation == Revocation::None,
+            _ => false,
+        })
+    }
+
     fn unsubscribe(&mut self) {
         self.has_unsubscribed |= !self.topics.is_empty();
         self.topics.clear();
@@ -388,9 +397,22 @@ impl Consumer {
 
     /// The consumer's group and its place in it, for
     /// [`Producer::send_offsets_to_transaction`](crate::Producer::send_offsets_to_transaction). `None` without a group.
+    ///
+    /// A consumer that has lost its partitions returns a place that coordinators refuse, until
+    /// [`Consumer::next`] has reported the loss: another member may have processed the same records.
     pub fn group_metadata(&self) -> Option<GroupMetadata> {
         let group_id = self.shared.config.group_id.clone()?;
-        let Committer { member_id, instance_id, generation, .. } = self.shared.state.lock().committer.clone();
+        let state = self.shared.state.lock();
+        if !state.topics.is_empty() && (state.committer.generation < 0 || state.has_unreported_loss()) {
+            // Generation −1 would pass as a producer without a consumer, whose offsets always count.
+            return Some(GroupMetadata {
+                group_id,
+                generation: 0,
+                member_id: String::new(),
+                instance_id: None,
+            });
+        }
+        let Committer { member_id, instance_id, generation, .. } = state.committer.clone();
         Some(GroupMetadata { group_id, generation, member_id, instance_id })
     }
 

@@ -417,7 +417,9 @@ impl Accumulator {
     fn number_first(&mut self, index: usize) -> bool {
         let queue = &mut self.queues[index];
         let is_first_undecided = queue.closed.front().is_some_and(|batch| batch.sequence.is_some());
-        if queue.sequences.is_broken() && queue.in_flight == 0 && !is_first_undecided {
+        // The next epoch of a transactional producer belongs to its next transaction.
+        let may_start_over = self.phase.is_none() && queue.in_flight == 0;
+        if queue.sequences.is_broken() && may_start_over && !is_first_undecided {
             if queue.sequences.start_over().is_none() {
                 self.identity = None;
             }

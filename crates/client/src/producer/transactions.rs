@@ -133,6 +133,7 @@ impl From<CallError> for TransactionError {
             ) => Self::Fenced,
             CallError::Refused(
                 code @ (ErrorCode::TRANSACTION_ABORTABLE
+                | ErrorCode::GROUP_ID_NOT_FOUND
                 | ErrorCode::ILLEGAL_GENERATION
                 | ErrorCode::UNKNOWN_MEMBER_ID
                 | ErrorCode::STALE_MEMBER_EPOCH
@@ -189,22 +190,31 @@ impl Producer {
     pub async fn commit_transaction(&self) -> Result<(), TransactionError> {
         let transactions = self.shared.transactions()?;
         let _turn = transactions.turn.lock().await;
-        if self.shared.phase() != (Phase::Ending { is_commit: true }) {
+        while self.shared.phase() != (Phase::Ending { is_commit: true }) {
             self.shared.expect_open("commit_transaction")?;
             self.flush().await;
-            self.shared.expect_open("commit_transaction")?;
-        }
-        if self.shared.phase() == (Phase::Open { is_used: false }) {
-            return self.shared.finish();
-        }
-        self.shared.set_phase(Phase::Ending { is_commit: true });
-        match self.shared.end_transaction(true).await {
-            Err(TransactionError::MustAbort { reason }) => {
-                self.shared.set_phase(Phase::Failed { reason: reason.clone() });
-                Err(TransactionError::MustAbort { reason })
+            // Another task may have sent more records meanwhile. They belong to this transaction.
+            let mut accumulator = self.shared.accumulator.lock();
+            match accumulator.phase() {
+                Some(Phase::Open { is_used: false }) => {
+                    accumulator.set_phase(Phase::Ready);
+                    return Ok(());
+                }
+                Some(Phase::Open { .. }) if accumulator.is_flushed(u64::MAX) => {
+                    accumulator.set_phase(Phase::Ending { is_commit: true });
+                }
+                _ => {}
             }
-            ended => ended,
         }
+        let reason = match self.shared.end_transaction(true).await {
+            Err(TransactionError::MustAbort { reason }) => reason,
+            Err(TransactionError::Refused { code: ErrorCode::INVALID_TXN_STATE }) => {
+                "the coordinator has aborted it, as it does after transaction.timeout.ms".to_owned()
+            }
+            ended => return ended,
+        };
+        self.shared.set_phase(Phase::Failed { reason: reason.clone() });
+        Err(TransactionError::MustAbort { reason })
     }
 
     /// Aborts the transaction. Records that were not sent yet never are; readers of committed records see none of the
@@ -350,8 +360,13 @@ impl Shared {
         current: Option<ProducerIdentity>,
     ) -> Result<ProducerIdentity, TransactionError> {
         let transactions = self.transactions()?;
-        let any = self.cluster.any_broker().await.map_err(RequestError::from)?;
-        let features = any.features().await?;
+        let deadline = Instant::now() + Duration::from_millis(self.config.max_block_ms);
+        let asked = self.cluster.retrying(deadline, RequestError::is_retriable, || async {
+            let any = self.cluster.any_broker().await?;
+            let features = any.features().await?;
+            Ok((any, features))
+        });
+        let (any, features) = asked.await?;
         let level = features.finalized.get("transaction.version").copied().unwrap_or(0);
         transactions.adds_partitions.store(level >= 2, Ordering::Relaxed);
         let goes_on = any.version_of(ApiKey::InitProducerId)? >= INIT_PRODUCER_ID_GOES_ON_SINCE;
@@ -385,6 +400,7 @@ impl Shared {
         let has_begun = !transactions.announced.lock().is_empty();
         if has_begun {
             self.ask(&request, END_TXN_ANNOUNCED_MAX, |response| response.error_code).await?;
+            transactions.announced.lock().clear();
         }
         if committed {
             return self.finish();

@@ -249,6 +249,11 @@ impl AssignedMembership {
                 self.start_over();
                 self.due_ms = now_ms;
             }
+            // The group was deleted after this member's session had expired.
+            ErrorCode::GROUP_ID_NOT_FOUND if self.identity().is_some() => {
+                self.start_over();
+                self.due_ms = now_ms;
+            }
             ErrorCode::NOT_COORDINATOR | ErrorCode::COORDINATOR_NOT_AVAILABLE => {
                 self.has_coordinator = false;
                 self.retry(now_ms);

@@ -366,3 +366,15 @@ fn takes_records_of_many_topics() {
     let names: Vec<String> = accumulator.topics().iter().map(ToString::to_string).collect();
     assert_eq!(names, ["a", "b", "c", "t"]);
 }
+
+#[test]
+fn a_transactional_producer_never_raises_its_own_epoch() {
+    let mut accumulator = accumulator(Limits { transactional: true, ..LIMITS });
+    accumulator.set_phase(Phase::Open { is_used: false });
+    send(&mut accumulator, 0, 10, 0);
+    let first = drain(&mut accumulator, 10).remove(0);
+    assert_eq!(settle(&mut accumulator, first, lost(), 20), Settled::Retried);
+    send(&mut accumulator, 0, 10, 900);
+    assert!(drain(&mut accumulator, 1_000).is_empty(), "the first batch has expired");
+    assert!(matches!(accumulator.phase(), Some(Phase::Failed { .. })));
+}
