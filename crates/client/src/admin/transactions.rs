@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use klamm_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use klamm_protocol::messages::{
-    DescribeTransactionsRequest, ListTransactionsRequest, WriteTxnMarkersRequest,
+    DescribeTransactionsRequest, InitProducerIdRequest, ListTransactionsRequest, WriteTxnMarkersRequest,
 };
 use klamm_protocol::{ApiKey, ErrorCode};
 
@@ -15,6 +15,8 @@ use crate::{RequestError, TopicPartition};
 /// From these versions on the brokers sort out transactions by age, and by a regular expression.
 const DURATION_SINCE: i16 = 1;
 const PATTERN_SINCE: i16 = 2;
+/// A two-phase commit has an endless time-out, which other producers may not ask for.
+const FENCE_TIMEOUT_MS_MAX: i32 = 60_000;
 
 /// A transactional id as its coordinator lists it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -119,6 +121,11 @@ impl Admin {
                 let response = connection.call(request).await?;
                 Refusal::check(response.error_code, None::<&str>)
                     .map_err(|refusal| AdminError::refused(format!("broker {node}"), refusal))?;
+                if let Some(state) = response.unknown_state_filters.first() {
+                    let message = "the states are Empty, Ongoing, PrepareCommit, PrepareAbort, CompleteCommit and CompleteAbort";
+                    let refusal = Refusal { code: ErrorCode::INVALID_REQUEST, message: Some(message.to_owned()) };
+                    return Err(AdminError::refused(format!("state `{state}`"), refusal));
+                }
                 let states = response.transaction_states.into_iter();
                 Ok(states
                     .map(|state| TransactionListing {
@@ -161,6 +168,31 @@ impl Admin {
                     start_ms: Some(state.transaction_start_time_ms).filter(|ms| *ms >= 0),
                     partitions: partitions.collect(),
                     state: state.transaction_state.into_owned(),
+                })
+            })
+            .await
+    }
+
+    /// Fences the producer of a transactional id. Its open transaction is aborted on all partitions
+    /// when this returns.
+    pub async fn fence_producer(&self, transactional_id: &str) -> Result<(), AdminError> {
+        let request = InitProducerIdRequest {
+            transactional_id: Some(transactional_id.into()),
+            transaction_timeout_ms: self
+                .describe_transaction(transactional_id)
+                .await?
+                .timeout_ms
+                .min(FENCE_TIMEOUT_MS_MAX),
+            ..InitProducerIdRequest::default()
+        };
+        let cluster = &self.cluster;
+        cluster
+            .retrying(cluster.api_deadline(), AdminError::is_retriable, || async {
+                let coordinator =
+                    cluster.coordinator_of(CoordinatorType::Transaction, transactional_id).await?;
+                let connection = cluster.broker(coordinator).await.map_err(RequestError::from)?;
+                Refusal::check(connection.call(&request).await?.error_code, None::<&str>).map_err(|refusal| {
+                    AdminError::refused(format!("transactional id `{transactional_id}`"), refusal)
                 })
             })
             .await

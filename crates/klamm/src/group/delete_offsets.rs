@@ -37,8 +37,8 @@ impl DeleteOffsets {
         let admin = self.connection.admin()?;
         // The topic itself may be gone already.
         let offsets = GroupOffsets::of(&admin, &self.group).await?;
-        let committed = offsets.list().await?;
-        let chosen: Vec<TopicPartition> = committed.into_keys().filter(|name| self.is_chosen(name)).collect();
+        let mut chosen = offsets.partitions().await?;
+        chosen.retain(|name| self.is_chosen(name));
         if chosen.is_empty() {
             return Err(Failure::new(format!("group {} has no offsets there", self.group)));
         }

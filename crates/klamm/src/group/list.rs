@@ -16,6 +16,17 @@ pub(crate) struct List {
     #[arg(long, value_name = "STATE", value_delimiter = ',')]
     state: Vec<String>,
 
+    /// Only groups of these types; several are separated by commas
+    #[arg(
+        long = "type",
+        alias = "group-type",
+        value_name = "TYPE",
+        value_delimiter = ',',
+        ignore_case = true
+    )]
+    #[arg(value_parser = ["classic", "consumer", "share", "streams"])]
+    types: Vec<String>,
+
     /// Print JSON
     #[arg(long)]
     json: bool,
@@ -27,11 +38,12 @@ pub(crate) struct List {
 impl List {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
         let states: Vec<&str> = self.state.iter().map(String::as_str).collect();
-        let groups = self.connection.admin()?.list_groups(&states, &[]).await?;
+        let types: Vec<&str> = self.types.iter().map(String::as_str).collect();
+        let groups = self.connection.admin()?.list_groups(&states, &types).await?;
         let mut output = Output::stdout();
         if self.json {
             output.json(&groups.iter().map(as_json).collect())?;
-        } else if groups.is_empty() && !states.is_empty() {
+        } else if groups.is_empty() && !states.is_empty() && types.is_empty() {
             output.line(format!("no group is {}", states.join(" or ")))?;
         } else {
             output.bytes(table_of(groups).render().as_bytes())?;

@@ -1,4 +1,4 @@
-//! `klamm group`: consumer groups and their offsets.
+//! `klamm group`: groups and their offsets.
 
 mod delete;
 mod delete_offsets;
@@ -13,7 +13,7 @@ use clap::Subcommand;
 
 use crate::failure::Failure;
 
-/// List, describe and delete consumer groups, reset or delete their offsets
+/// List, describe and delete groups of every type, reset or delete their offsets
 #[derive(Debug, Subcommand)]
 pub(crate) enum GroupCommand {
     List(list::List),

@@ -34,6 +34,14 @@ impl<'a> GroupOffsets<'a> {
         Ok(known.map(|(partition, offset)| (partition, at(offset))).collect())
     }
 
+    /// Returns the partitions that the group has a state of, also those that it has yet to begin.
+    pub(super) async fn partitions(&self) -> Result<Vec<TopicPartition>, Failure> {
+        match self.is_share {
+            true => Ok(self.admin.list_share_group_offsets(self.group).await?.into_keys().collect()),
+            false => Ok(self.list().await?.into_keys().collect()),
+        }
+    }
+
     pub(super) async fn alter(
         &self,
         offsets: &BTreeMap<TopicPartition, GroupOffset>,
@@ -58,6 +66,13 @@ impl<'a> GroupOffsets<'a> {
                 .collect());
         }
         let topics: BTreeSet<&str> = partitions.iter().map(|partition| &*partition.topic).collect();
+        let is_spared =
+            |known: &TopicPartition| topics.contains(&*known.topic) && !partitions.contains(known);
+        if let Some(spared) = self.partitions().await?.into_iter().find(is_spared) {
+            return Err(Failure::new(format!(
+                "a share group forgets whole topics only, and would forget {spared} too; name the topic without partitions"
+            )));
+        }
         Ok(self.admin.delete_share_group_offsets(self.group, topics).await?)
     }
 }

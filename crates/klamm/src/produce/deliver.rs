@@ -159,6 +159,9 @@ fn not_written(error: DeliveryError) -> Failure {
         {
             "; --key or --key-separator gives records one"
         }
+        DeliveryError::Refused { code: ErrorCode::INVALID_PRODUCER_EPOCH, .. } => {
+            "; the transaction was aborted, --property transaction.timeout.ms=N gives it more time"
+        }
         _ => "",
     };
     Failure::new(format!("{error}{advice}"))

@@ -26,6 +26,7 @@ use crate::produce::record::{Defaults, Header};
 use crate::produce::source::Format;
 use crate::produce::text::TextFormat;
 use crate::random_uuid::random_uuid;
+use crate::signals::asked_to_stop;
 use crate::time;
 
 const EXAMPLES: &str = "\
@@ -159,7 +160,14 @@ impl Produce {
         let output = self.delivery.print_offsets.then(Output::stdout);
         let is_typed = self.files.is_empty() && io::stdin().is_terminal();
         let mut deliverer = Deliverer::new(&producer, &self.topic, output, is_typed, is_transactional);
-        let delivered = deliverer.deliver_all(chunks).await;
+        let delivered = tokio::select! {
+            biased;
+            // An open transaction would hold up read_committed consumers until its time-out.
+            Ok(()) = asked_to_stop(), if is_transactional => {
+                Err(Failure::new(format!("interrupted (nothing went to {})", self.topic)))
+            }
+            delivered = deliverer.deliver_all(chunks) => delivered,
+        };
         if is_transactional {
             match &delivered {
                 Ok(_) => producer.commit_transaction().await.map_err(not_ended)?,

@@ -1,35 +1,42 @@
 //! `klamm transaction abort`.
 
 use clap::Args;
-use klamm_client::{Admin, OpenTransaction, TopicPartition};
+use klamm_client::{Admin, OpenTransaction, TopicPartition, TransactionFilter};
 
 use crate::advice::sort_out;
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::printable::printable;
 
 const EXAMPLES: &str = "\
-Only for transactions that klamm transaction find-hanging names: the coordinator of another one
-goes on as if nothing had happened.
+A transaction that its coordinator knows is aborted on all of its partitions, and its producer is
+fenced. A hanging one (klamm transaction find-hanging) is aborted on the given partition.
 
 Examples:
-  klamm transaction abort orders 3                     whatever is open on the partition
+  klamm transaction abort --transactional-id billing-1
+  klamm transaction abort orders 3                     all that are open on the partition
   klamm transaction abort orders 3 --producer-id 4000";
 
-/// Abort open transactions on a partition
+/// Abort open transactions
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Abort {
     /// The topic
-    topic: String,
+    #[arg(required_unless_present = "transactional_id", requires = "partition")]
+    topic: Option<String>,
 
     /// The partition
     #[arg(value_parser = clap::value_parser!(i32).range(0..))]
-    partition: i32,
+    partition: Option<i32>,
 
     /// Only the transaction of this producer
     #[arg(long, value_name = "ID")]
     producer_id: Option<i64>,
+
+    /// The transaction of this transactional id, instead of those of a partition
+    #[arg(long, value_name = "ID", conflicts_with_all = ["topic", "producer_id"])]
+    transactional_id: Option<String>,
 
     #[command(flatten)]
     connection: Connection,
@@ -38,25 +45,24 @@ pub(crate) struct Abort {
 impl Abort {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
         let admin = self.connection.admin()?;
-        let open = self.open(&admin).await?;
-        if open.is_empty() {
-            return Err(Failure::new(format!("{}-{} has no such transaction", self.topic, self.partition)));
-        }
         let mut output = Output::stdout();
-        for transaction in open {
-            let outcomes = admin.abort_transactions(std::slice::from_ref(&transaction)).await?;
-            let (aborted, result) = sort_out(outcomes, |partition| partition.to_string());
-            for (partition, ()) in aborted {
-                output.line(format!("{partition}: aborted that of producer {}", transaction.producer_id))?;
-            }
-            output.flush()?;
-            result?;
+        if let Some(id) = &self.transactional_id {
+            output.line(fence(&admin, id).await?)?;
         }
-        Ok(())
+        if let Some((topic, index)) = self.topic.as_ref().zip(self.partition) {
+            let open = self.open(&admin, TopicPartition::new(topic, index)).await?;
+            if open.is_empty() {
+                return Err(Failure::new(format!("{topic}-{index} has no such transaction")));
+            }
+            for transaction in open {
+                output.line(abort(&admin, transaction).await?)?;
+                output.flush()?;
+            }
+        }
+        output.flush()
     }
 
-    async fn open(&self, admin: &Admin) -> Result<Vec<OpenTransaction>, Failure> {
-        let partition = TopicPartition::new(&self.topic, self.partition);
+    async fn open(&self, admin: &Admin, partition: TopicPartition) -> Result<Vec<OpenTransaction>, Failure> {
         let outcomes = admin.describe_producers(std::slice::from_ref(&partition)).await?;
         let (described, result) = sort_out(outcomes, |partition| partition.to_string());
         result?;
@@ -73,4 +79,29 @@ impl Abort {
         };
         Ok(open.map(transaction).collect())
     }
+}
+
+/// Aborts through the coordinator if it knows the transaction. A marker behind its back would let
+/// the producer commit the other partitions.
+async fn abort(admin: &Admin, open: OpenTransaction) -> Result<String, Failure> {
+    let filter = TransactionFilter { producer_ids: vec![open.producer_id], ..TransactionFilter::default() };
+    for listed in admin.list_transactions(&filter).await? {
+        let known = admin.describe_transaction(&listed.transactional_id).await?;
+        if known.partitions.contains(&open.partition) {
+            return fence(admin, &known.transactional_id).await;
+        }
+    }
+    let outcomes = admin.abort_transactions(std::slice::from_ref(&open)).await?;
+    sort_out(outcomes, |partition| partition.to_string()).1?;
+    Ok(format!("{}: aborted the hanging transaction of producer {}", open.partition, open.producer_id))
+}
+
+async fn fence(admin: &Admin, transactional_id: &str) -> Result<String, Failure> {
+    let state = admin.describe_transaction(transactional_id).await?.state;
+    let name = printable(transactional_id);
+    if state != "Ongoing" {
+        return Err(Failure::new(format!("{name} has no transaction to abort: its state is {state}")));
+    }
+    admin.fence_producer(transactional_id).await?;
+    Ok(format!("aborted the transaction of {name} and fenced its producer"))
 }
