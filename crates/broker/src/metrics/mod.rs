@@ -10,6 +10,7 @@
 //! - The series that grow with topics, partitions or groups are bounded ([`crate::limits`]), and what is left out is counted.
 
 mod cluster;
+mod coordination;
 mod exposition;
 mod groups;
 mod health;

@@ -28,6 +28,8 @@ struct LogSample {
     segments: usize,
     start_offset: i64,
     end_offset: i64,
+    /// Offsets between the last stable offset and the high watermark.
+    unstable: i64,
 }
 
 impl ReplicaSamples {
@@ -90,6 +92,8 @@ impl ReplicaSamples {
         });
         let help = "Offset that a log's next record gets.";
         self.write_logs(page, "kafka_log_log_logendoffset", help, |log| log.end_offset);
+        let help = "Offsets that open transactions hold back from read_committed consumers.";
+        self.write_logs(page, "kafka_cluster_partition_laststableoffsetlag", help, |log| log.unstable);
     }
 
     fn write_logs(&self, page: &mut Page, name: &'static str, help: &str, value: fn(&LogSample) -> i64) {
@@ -106,6 +110,7 @@ impl LogSample {
         Self {
             topic: partition.topic().clone(),
             partition: partition.index(),
+            unstable: (log.high_watermark() - log.last_stable_offset()).max(0),
             size_bytes: log.size(),
             segments: log.segment_base_offsets().len(),
             start_offset: log.log_start_offset(),
@@ -131,6 +136,7 @@ mod tests {
             segments: 2,
             start_offset: 5,
             end_offset: 9,
+            unstable: 1,
         }
     }
 
@@ -184,6 +190,8 @@ mod tests {
                 "kafka_log_log_logstartoffset{topic=\"b\",partition=\"3\"} 5",
                 "kafka_log_log_logendoffset{topic=\"a\",partition=\"0\"} 9",
                 "kafka_log_log_logendoffset{topic=\"b\",partition=\"3\"} 9",
+                "kafka_cluster_partition_laststableoffsetlag{topic=\"a\",partition=\"0\"} 1",
+                "kafka_cluster_partition_laststableoffsetlag{topic=\"b\",partition=\"3\"} 1",
             ]
         );
     }

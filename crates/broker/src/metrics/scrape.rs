@@ -1,6 +1,7 @@
 //! One scrape: everything, read from where it lives.
 
 use super::cluster::ClusterSample;
+use super::coordination;
 use super::exposition::{Kind, Page};
 use super::groups::GroupSamples;
 use super::partitions::ReplicaSamples;
@@ -25,6 +26,7 @@ pub(super) fn page(broker: &Broker) -> String {
     quorum::write(&mut page, &broker.controller().replica_status().borrow());
     let groups = GroupSamples::of(broker.groups(), &hosted);
     groups.write(&mut page);
+    coordination::write(&mut page, broker);
     let help = "Things whose series are left out, because there are more than the page may show.";
     let mut omitted = page.family("klamm_metrics_omitted", Kind::Gauge, help);
     omitted.sample(&[("of", "topics")], topics_omitted);

@@ -38,7 +38,8 @@ pub enum TransactionState {
 }
 
 impl TransactionState {
-    const ALL: [Self; 6] = [
+    /// All states.
+    pub const ALL: [Self; 6] = [
         Self::Empty,
         Self::Ongoing,
         Self::PrepareCommit,

@@ -1,0 +1,77 @@
+//! Groups of every protocol, share sessions and transactions.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+
+use klamm_coordinator::TransactionState;
+use klamm_protocol::messages::ListGroupsRequest;
+
+use super::exposition::{Kind, Page};
+use crate::broker::Broker;
+
+/// The gauge of each protocol whose coordinator assigns, with its states.
+const PROTOCOLS: [(&str, &str, &[&str]); 3] = [
+    (
+        "consumer",
+        "kafka_server_group_coordinator_metrics_consumer_group_count",
+        &["Empty", "Assigning", "Reconciling", "Stable"],
+    ),
+    ("share", "kafka_server_group_coordinator_metrics_share_group_count", &["Empty", "Stable"]),
+    (
+        "streams",
+        "kafka_server_group_coordinator_metrics_streams_group_count",
+        &["Empty", "NotReady", "Assigning", "Reconciling", "Stable"],
+    ),
+];
+
+pub(super) fn write(page: &mut Page, broker: &Broker) {
+    write_groups(page, broker);
+    write_transactions(page, broker);
+    let sessions = broker.shared_partitions().sessions().len();
+    page.gauge("kafka_server_sharesessioncache_sharesessionscount", "Share sessions.", sessions);
+}
+
+fn write_groups(page: &mut Page, broker: &Broker) {
+    let mut counts: BTreeMap<String, BTreeMap<String, usize>> = BTreeMap::new();
+    let Ok(_) = broker.groups().read_all(|shard| {
+        for group in shard.list_groups(&ListGroupsRequest::default()).unwrap_or_default() {
+            let states = counts.entry(group.group_type.into_owned()).or_default();
+            *states.entry(group.group_state.into_owned()).or_default() += 1;
+        }
+        Ok::<_, Infallible>(())
+    });
+    let name = "kafka_server_group_coordinator_metrics_group_count";
+    let mut family = page.family(name, Kind::Gauge, "Groups coordinated here.");
+    for protocol in ["classic", "consumer", "share", "streams"] {
+        let count: usize = counts.get(protocol).map_or(0, |states| states.values().sum());
+        family.sample(&[("protocol", protocol)], count);
+    }
+    for (protocol, name, states) in PROTOCOLS {
+        let mut family = page.family(name, Kind::Gauge, &format!("Groups of protocol {protocol} by state."));
+        for state in states {
+            let count = counts.get(protocol).and_then(|counts| counts.get(*state));
+            family.sample(&[("state", state)], count.unwrap_or(&0));
+        }
+    }
+}
+
+fn write_transactions(page: &mut Page, broker: &Broker) {
+    use TransactionState::{Ongoing, PrepareAbort, PrepareCommit};
+    let mut counts = BTreeMap::from(TransactionState::ALL.map(|state| (state, 0_usize)));
+    let (now_ms, mut age_ms_max) = (broker.environment().clock.now_ms(), 0);
+    let Ok(_) = broker.transactions().read_all(|shard| {
+        for transaction in shard.list().into_iter().flatten() {
+            *counts.entry(transaction.state).or_default() += 1;
+            if matches!(transaction.state, Ongoing | PrepareCommit | PrepareAbort) {
+                age_ms_max = now_ms.saturating_sub(transaction.start_ms).max(age_ms_max);
+            }
+        }
+        Ok::<_, Infallible>(())
+    });
+    let mut family = page.family("klamm_transactional_ids", Kind::Gauge, "Transactional ids by state.");
+    for (state, count) in counts {
+        family.sample(&[("state", state.name())], count);
+    }
+    let help = "Age of the oldest transaction that is not complete.";
+    page.gauge("klamm_transaction_age_seconds_max", help, age_ms_max as f64 / 1000.0);
+}
