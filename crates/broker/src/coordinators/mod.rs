@@ -3,6 +3,7 @@
 //! To add one: implement [`machine::Machine`] for it, and give it a field in [`Coordinators`].
 
 pub(crate) mod driver;
+pub(crate) mod group_protocols;
 pub(crate) mod group_settings;
 pub(crate) mod groups;
 pub(crate) mod internal_topics;

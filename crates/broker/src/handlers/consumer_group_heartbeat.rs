@@ -1,13 +1,22 @@
 //! ConsumerGroupHeartbeat v0–1: a member of a consumer group joins, stays or leaves, and learns what it is to read (KIP-848).
 
-use klamm_protocol::Reader;
-use klamm_protocol::messages::ConsumerGroupHeartbeatRequest;
+use klamm_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
+use klamm_protocol::{ErrorCode, Reader};
 
 use crate::connections::request::{HandlerResult, RequestContext};
+use crate::coordinators::group_protocols::GroupProtocol;
 use crate::handlers::group_reply;
 use crate::security::authorization::Resource;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
+    if let Some(reason) = GroupProtocol::Consumer.refusal(context.broker) {
+        let (error_code, error_message) = (ErrorCode::UNSUPPORTED_VERSION, Some(reason.into()));
+        return context.respond(&ConsumerGroupHeartbeatResponse {
+            error_code,
+            error_message,
+            ..Default::default()
+        });
+    }
     let request: ConsumerGroupHeartbeatRequest<'_> = context.decode(&mut body)?;
     let random = context.broker.random_u128();
     let reply = group_reply::call(context, &request.group_id, |shard, caller| {

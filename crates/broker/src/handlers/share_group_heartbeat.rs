@@ -3,15 +3,24 @@
 //! Partitions that the group has not consumed yet get their state in the background, and are assigned when they have it.
 
 use klamm_coordinator::Response as GroupResponse;
-use klamm_protocol::Reader;
-use klamm_protocol::messages::ShareGroupHeartbeatRequest;
+use klamm_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
+use klamm_protocol::{ErrorCode, Reader};
 use tokio::sync::oneshot;
 
 use crate::connections::request::{Fault, HandlerResult, RequestContext};
+use crate::coordinators::group_protocols::GroupProtocol;
 use crate::environment::Place;
 use crate::handlers::group_reply;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
+    if let Some(reason) = GroupProtocol::Share.refusal(context.broker) {
+        let (error_code, error_message) = (ErrorCode::UNSUPPORTED_VERSION, Some(reason.into()));
+        return context.respond(&ShareGroupHeartbeatResponse {
+            error_code,
+            error_message,
+            ..Default::default()
+        });
+    }
     let request: ShareGroupHeartbeatRequest<'_> = context.decode(&mut body)?;
     let reply = group_reply::call(context, &request.group_id, |shard, caller| {
         shard.share_group_heartbeat(caller, &request)

@@ -14,6 +14,7 @@ use klamm_protocol::{ApiKey, ErrorCode, Reader};
 use crate::broker::Broker;
 use crate::connections::peer::Peer;
 use crate::connections::request::{Fault, HandlerResult, Outcome, RequestContext};
+use crate::coordinators::group_protocols::GroupProtocol;
 use crate::coordinators::groups::Reply;
 use crate::coordinators::internal_topics;
 use crate::environment::Place;
@@ -23,6 +24,14 @@ use crate::handlers::group_reply;
 const MISSING_INTERNAL_TOPICS: i8 = 3;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
+    if let Some(reason) = GroupProtocol::Streams.refusal(context.broker) {
+        let (error_code, error_message) = (ErrorCode::UNSUPPORTED_VERSION, Some(reason.into()));
+        return context.respond(&StreamsGroupHeartbeatResponse {
+            error_code,
+            error_message,
+            ..Default::default()
+        });
+    }
     let request: StreamsGroupHeartbeatRequest<'_> = context.decode(&mut body)?;
     if let Some(reason) = request.topology.as_ref().and_then(unusable_topic) {
         return context.respond(&StreamsGroupHeartbeatResponse {

@@ -51,7 +51,7 @@ settings! { pub(super) GROUP:
         "Client tags over which standby copies are spread.";
     long "streams.acceptable.recovery.lag" = "10000", at_least(0), per_resource, done, broker("group.streams.acceptable.recovery.lag"), internal():
         "Lag in records up to which a client may take over a stateful task.";
-    string "streams.assignor.name" = null, any, per_resource, later, broker("group.streams.assignors"):
+    string "streams.assignor.name" = null, any, per_resource, done, broker("group.streams.assignors"):
         "Task assignor of the group, one of `group.streams.assignors`.";
     string "errors.deadletterqueue.topic.name" = "", any, per_resource, done:
         "Topic for records that a share group gives up; empty drops them.";

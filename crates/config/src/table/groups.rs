@@ -3,7 +3,7 @@
 use crate::setting::settings;
 
 settings! { pub(super) CLASSIC_GROUPS:
-    list "group.coordinator.rebalance.protocols" = "classic,consumer,streams", some_of("consumer", "classic", "share", "streams"), read_only, later:
+    list "group.coordinator.rebalance.protocols" = "classic,consumer,streams", some_of("consumer", "classic", "share", "streams"), read_only, done:
         "Group protocols that are served.";
     int "group.coordinator.threads" = "4", at_least(1), read_only, moot:
         "Kafka's threads of the group coordinator.";

@@ -15,7 +15,7 @@ settings! { pub(super) TOPIC:
         "Level used when recompressing with zstd.";
     long "delete.retention.ms" = "86400000", at_least(0), per_resource, done, broker("log.cleaner.delete.retention.ms"):
         "How long a tombstone stays in a compacted topic.";
-    boolean "errors.deadletterqueue.group.enable" = "false", any, per_resource, later:
+    boolean "errors.deadletterqueue.group.enable" = "false", any, per_resource, done:
         "Let share groups use this topic for records that they give up.";
     long "file.delete.delay.ms" = "60000", at_least(0), per_resource, done, broker("log.segment.delete.delay.ms"):
         "Wait between renaming a deleted file and removing it.";
