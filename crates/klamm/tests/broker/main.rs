@@ -2,8 +2,10 @@
 
 #[path = "../binary/mod.rs"]
 mod binary;
+mod groups;
 mod released;
 mod streams;
+mod transactions;
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;

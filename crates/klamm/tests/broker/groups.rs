@@ -1,0 +1,148 @@
+//! Consumer groups (KIP-848) and share groups through `klamm-client` and the commands.
+
+use std::path::Path;
+use std::time::Duration;
+
+use klamm_client::{Acknowledgement, ConsumerConfig, ShareConsumer};
+
+use crate::Broker;
+
+/// Starts a broker with small internal topics, short intervals and these settings.
+pub(crate) fn start_quick(data: &Path, more: &[&str]) -> Broker {
+    let quick = [
+        "transaction.state.log.num.partitions=1",
+        "share.coordinator.state.topic.num.partitions=1",
+        "group.consumer.assignment.interval.ms=0",
+        "group.share.assignment.interval.ms=0",
+        "group.share.min.heartbeat.interval.ms=50",
+        "group.share.heartbeat.interval.ms=50",
+    ];
+    let settings = quick.iter().chain(more).flat_map(|setting| ["--set", setting]);
+    Broker::start_with(&settings.chain(["--data", data.to_str().unwrap()]).collect::<Vec<_>>())
+}
+
+/// Runs clients, and fails instead of hanging.
+pub(crate) fn in_time(work: impl Future<Output = ()>) {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    runtime.block_on(async { tokio::time::timeout(Duration::from_secs(120), work).await }).unwrap();
+}
+
+/// Repeats a command until it prints `part`.
+pub(crate) async fn until_printed(broker: &Broker, arguments: &[&str], part: &str) {
+    while !broker.klamm(arguments).out.contains(part) {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}
+
+fn worker(broker: &Broker, topics: &[&str]) -> ShareConsumer {
+    let settings = [("bootstrap.servers", &*broker.address), ("group.id", "workers")];
+    let consumer = ShareConsumer::new(ConsumerConfig::from_properties(settings).unwrap()).unwrap();
+    consumer.subscribe(topics);
+    consumer
+}
+
+#[test]
+fn groups_of_each_type_are_listed_reset_and_deleted() {
+    let data = tempfile::tempdir().unwrap();
+    let broker = start_quick(data.path(), &[]);
+    broker.out(&["topic", "create", "t", "--partitions", "2"]);
+    broker.klamm_with_input(&["produce", "t", "--partition", "0"], b"1\n2\n3\n");
+    broker.out(&["config", "set", "--group", "share", "share.auto.offset.reset=earliest"]);
+    let consumer = ["--group", "consumer", "--group-protocol", "consumer", "--from-beginning"];
+    for (group, options) in [("consumer", &consumer[..]), ("share", &["--share", "share"])] {
+        let consume = [&["consume", "t", "--max-count", "2"], options].concat();
+        assert_eq!(broker.out(&consume), "1\n2\n");
+        assert!(broker.out(&["group", "describe", group]).contains("lag 1\n"), "{group}");
+        broker.out(&["group", "reset-offsets", group, "--topic", "t:0", "--to-offset", "1", "--execute"]);
+        assert_eq!(broker.out(&consume), "2\n3\n");
+        let listed = broker.out(&["group", "list", "--type", group, "--state", "Empty"]);
+        assert!(listed.lines().skip(1).map(|row| row.split(' ').next()).eq([Some(group)]), "{listed}");
+    }
+    let part = broker.klamm(&["group", "delete-offsets", "share", "--topic", "t:0"]);
+    assert!(part.code == 1 && part.err.contains("whole topics"), "{part:?}");
+    for group in ["consumer", "share"] {
+        broker.out(&["group", "delete-offsets", group, "--topic", "t"]);
+        assert!(!broker.out(&["group", "describe", group]).contains("lag"), "{group}");
+        broker.out(&["group", "delete", group]);
+    }
+}
+
+#[test]
+fn a_protocol_that_is_turned_off_is_refused() {
+    let data = tempfile::tempdir().unwrap();
+    let broker = start_quick(data.path(), &["group.coordinator.rebalance.protocols=classic"]);
+    broker.klamm_with_input(&["produce", "t"], b"1\n");
+    let run = broker.klamm(&["consume", "t", "--group", "g", "--group-protocol", "consumer", "-e"]);
+    assert_eq!((run.code, run.out.as_str()), (1, ""), "{}", run.err);
+}
+
+#[test]
+fn shared_records_of_interleaved_topics_come_under_their_own_partitions() {
+    let data = tempfile::tempdir().unwrap();
+    let broker = start_quick(data.path(), &[]);
+    broker.out(&["topic", "create", "a", "b", "--partitions", "2"]);
+    broker.out(&["config", "set", "--group", "workers", "share.auto.offset.reset=earliest"]);
+    let places = [("a", "0"), ("b", "0"), ("a", "1"), ("b", "1")];
+    in_time(async {
+        let mut consumer = worker(&broker, &["a", "b"]);
+        // A partition with records moves to the end of its session, which interleaves the topics.
+        for round in places.chunks(1).chain([&places[..]]) {
+            for (topic, index) in round {
+                broker.klamm_with_input(
+                    &["produce", topic, "--partition", index],
+                    format!("{topic}-{index}").as_bytes(),
+                );
+            }
+            for _ in round {
+                let records = consumer.next().await.unwrap();
+                let value = records.iter().next().unwrap().unwrap().value.unwrap();
+                assert_eq!(String::from_utf8_lossy(value), records.partition().to_string());
+            }
+        }
+    });
+}
+
+#[test]
+fn a_share_group_that_began_at_the_end_loses_nothing_by_sigkill() {
+    let data = tempfile::tempdir().unwrap();
+    let broker = start_quick(data.path(), &[]);
+    broker.klamm_with_input(&["produce", "t"], b"before\n");
+    in_time(async {
+        let mut consumer = worker(&broker, &["t"]);
+        tokio::select! {
+            early = consumer.next() => panic!("{early:?}"),
+            () = until_printed(&broker, &["group", "describe", "workers", "--json"], "\"offset\": 1") => {}
+        }
+    });
+    drop(broker);
+    let broker = start_quick(data.path(), &[]);
+    broker.klamm_with_input(&["produce", "t"], b"after\n");
+    assert_eq!(broker.out(&["consume", "t", "--share", "workers", "--max-count", "1"]), "after\n");
+}
+
+#[test]
+fn rejected_records_are_copied_to_the_dead_letter_topic() {
+    let data = tempfile::tempdir().unwrap();
+    let broker = start_quick(data.path(), &[]);
+    broker.out(&["topic", "create", "dlq.t", "--config", "errors.deadletterqueue.group.enable=true"]);
+    for setting in [
+        "share.auto.offset.reset=earliest",
+        "errors.deadletterqueue.topic.name=dlq.t",
+        "errors.deadletterqueue.copy.record.enable=true",
+    ] {
+        broker.out(&["config", "set", "--group", "workers", setting]);
+    }
+    // More than one read of the log holds.
+    let lines = ["a", "b", "c"].map(|letter| letter.repeat(400_000) + "\n").concat();
+    broker.klamm_with_input(&["produce", "t"], lines.as_bytes());
+    in_time(async {
+        let mut consumer = worker(&broker, &["t"]);
+        for (delivery, answer) in [(1, Acknowledgement::Release), (2, Acknowledgement::Reject)] {
+            let records = consumer.next().await.unwrap();
+            assert_eq!((records.len(), records.delivery_count(0)), (3, delivery));
+            assert!((0..3).all(|offset| consumer.acknowledge(offset, answer)));
+        }
+        consumer.close().await.unwrap();
+    });
+    assert!(broker.out(&["consume", "dlq.t", "--from-beginning", "--max-count", "3"]) == lines);
+}
