@@ -7,7 +7,7 @@ mod producers;
 mod readers;
 mod tail;
 
-pub(crate) use closed_loop::{Phase, Reading, Tally};
+pub(crate) use closed_loop::{Phase, Reading, Tally, Worker, measure};
 pub(crate) use open_loop::{Lane, Latencies, OpenLoop, Timetable};
 pub(crate) use probe::{Probe, Probes};
 pub(crate) use producers::{ProduceLoad, fill};

@@ -10,10 +10,12 @@ mod latency;
 mod memory;
 mod partitions;
 mod produce;
+mod rebalance;
 mod recompress;
 mod requests;
 mod stage;
 mod start;
+mod transactions;
 mod warm;
 
 pub(crate) use stage::{Scale, Stage};
@@ -125,6 +127,7 @@ pub(crate) fn all() -> Vec<Scenario> {
     all.extend(fetch::scenarios());
     all.extend([latency::scenario(), end_to_end::scenario(), cold_reader::scenario(), flush::scenario()]);
     all.extend(recompress::scenarios());
+    all.extend([transactions::scenario(), rebalance::scenario()]);
     all.extend([start::scenario(), memory::scenario(), connections::scenario(), partitions::scenario()]);
     all.extend(cluster::scenarios());
     all

@@ -225,6 +225,9 @@ fn properties(places: &Places, index: usize, data: &Path, settings: &[(&str, &st
          listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT\n\
          log.dirs={}\n\
          offsets.topic.replication.factor={}\n\
+         transaction.state.log.replication.factor={3}\n\
+         transaction.state.log.min.isr=1\n\
+         group.consumer.assignment.interval.ms=0\n\
          log.retention.check.interval.ms=1000\n\
          log.segment.delete.delay.ms=1000\n",
         index + 1,

@@ -76,9 +76,19 @@ impl Connection {
 
     /// Asks and waits for the answer. Not to be used while other answers are due.
     pub(crate) fn call<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response<'static>> {
+        self.ask(request, version)?;
+        self.answer::<R>(version)
+    }
+
+    /// Sends a request without waiting.
+    pub(crate) fn ask<R: Request>(&mut self, request: &R, version: i16) -> Result<()> {
         let mut w = Writer::new();
         frame::encode_request(&mut w, request, version, 0, Some("klamm-bench"))?;
-        self.send(w.as_bytes())?;
+        self.send(w.as_bytes())
+    }
+
+    /// Waits for the answer to the oldest request.
+    pub(crate) fn answer<R: Request>(&mut self, version: i16) -> Result<R::Response<'static>> {
         let mut r = Reader::new(self.receive()?);
         header::decode_response(&mut r, R::KEY, version)?;
         Ok(R::Response::decode(&mut r, version)?.into_static())

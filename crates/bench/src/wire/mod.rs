@@ -3,6 +3,7 @@
 mod batch;
 mod cluster;
 mod connection;
+mod coordinator;
 mod fetch;
 mod produce;
 mod topic;
@@ -10,6 +11,7 @@ mod topic;
 pub(crate) use batch::{BatchShape, PreparedBatch};
 pub(crate) use cluster::{PartitionState, active_controller, partition_states, wait_until_alive};
 pub(crate) use connection::Connection;
+pub(crate) use coordinator::{Coordinator, retrying};
 pub(crate) use fetch::{FetchRange, Fetcher};
 pub(crate) use produce::{Acks, FrameRing, PRODUCE_VERSION, check_produced, produce_frame};
 pub(crate) use topic::Topic;
