@@ -14,11 +14,8 @@ pub(crate) const CHECKS: &[Check] = &[
     Check::new("franz-go", "kgo-tests-through-kills", Needs::Program, kgo_tests_through_kills),
 ];
 
-/// Against Apache Kafka 150 pass; far fewer would mean that they did not run.
-const PASSED_MIN: usize = 100;
-
-/// Goes on for ever without transactions. All others skip themselves where a broker does not advertise what they need.
-const NEEDS_TRANSACTIONS: &str = "-test.skip=^TestTxnEtl$";
+/// As many as pass against Apache Kafka. Tests skip themselves where a broker lacks a feature.
+const PASSED_MIN: usize = 150;
 
 const NODES: usize = 3;
 /// Between one SIGKILL and the next, and how long a node is down.
@@ -81,11 +78,6 @@ fn tests(stage: &Stage<'_>, bootstrap: &str, replicas: usize) -> Verdict<Command
     let package = stage.peers.franz_go()?;
     let mut command = Command::new(package.join("kgo.test"));
     command.args(["-test.v", "-test.timeout=14m"]).current_dir(package);
-    let versions = format!("--bootstrap-server {bootstrap}");
-    if stage.tool("BrokerApiVersionsCommand", &versions)?.contains("EndTxn(26): UNSUPPORTED") {
-        stage.note("transactions are not advertised, TestTxnEtl is left out")?;
-        command.arg(NEEDS_TRANSACTIONS);
-    }
     command.env("KGO_SEEDS", bootstrap).env("KGO_TEST_RF", replicas.to_string());
     command.env("KGO_TEST_RECORDS", "50000");
     Ok(command)

@@ -3,6 +3,7 @@
 use crate::check::Check;
 
 mod confluent;
+mod coordinators;
 mod folders;
 mod franz_go;
 mod hostile;
@@ -20,6 +21,7 @@ pub(crate) fn all() -> Vec<Check> {
         kcat::CHECKS,
         &kafka_tools::checks(),
         confluent::CHECKS,
+        coordinators::CHECKS,
         franz_go::CHECKS,
         rust_crates::CHECKS,
         folders::CHECKS,

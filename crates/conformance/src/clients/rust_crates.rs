@@ -23,8 +23,6 @@ const KEPT: (&str, &str) = ("log.retention.ms", "-1");
 /// Tests that are left out, with the reason.
 type Left<'a> = &'a [(&'a str, &'a str)];
 
-const TRANSACTIONS: (&str, &str) = ("test_transaction", "transactions are not advertised");
-
 const SLOW_CREATION: (&str, &str) = (
     "test_base_producer_timeout",
     "it counts on a topic that is created on first use not being there within 100 ms",
@@ -46,14 +44,7 @@ fn rdkafka(stage: &Stage<'_>) -> Verdict {
     };
     let folder = NodeFolder::planned(stage.scratch().join("node"), &plan)?;
     let node = software.start(&folder, stage.peers)?;
-    let versions = format!("--bootstrap-server {}", folder.address());
-    let no_transactions =
-        stage.tool("BrokerApiVersionsCommand", &versions)?.contains("EndTxn(26): UNSUPPORTED");
-    let mut left = vec![SLOW_CREATION];
-    if no_transactions {
-        left.push(TRANSACTIONS);
-    }
-    run_all(stage, &executables, &left, &[("KAFKA_HOST", folder.address()), ("RUST_LOG", "off")])?;
+    run_all(stage, &executables, &[SLOW_CREATION], &[("KAFKA_HOST", folder.address()), ("RUST_LOG", "off")])?;
     node.stop()
 }
 

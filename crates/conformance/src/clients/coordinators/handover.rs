@@ -1,0 +1,96 @@
+//! Coordinators pass between Apache Kafka and Klamm while transactions are open and groups of every
+//! type have members. `Handover.java` holds the clients and compares what they get.
+
+use super::application::Application;
+use super::{QUICK, create, only_in_full, software, wait_for_tool, wait_until_in_sync};
+use crate::check::Verdict;
+use crate::nodes::{Cluster, NodeFolder, Software, Voters};
+use crate::stage::Stage;
+
+/// Node 1 is Kafka's controller and a broker. It is never killed, and never coordinates.
+const KAFKAS: usize = 2;
+const OURS: usize = 3;
+const INTERNAL_TOPICS: [(&str, &str); 3] = [
+    ("__consumer_offsets", "compact"),
+    ("__transaction_state", "compact"),
+    ("__share_group_state", "delete"),
+];
+
+/// Kafka is killed and Klamm starts on its folder; then the reverse.
+pub(super) fn of_folder(stage: &Stage<'_>) -> Verdict {
+    only_in_full(stage)?;
+    let folder = NodeFolder::create(stage.scratch().join("node"), QUICK)?;
+    let mut node = Software::Kafka.start(&folder, stage.peers)?;
+    create(stage, folder.address(), "records --partitions 2")?;
+    let mut clients = clients(stage, folder.address())?;
+    for (round, next) in [(1, software(stage)?), (2, &Software::Kafka)] {
+        open(&mut clients, round)?;
+        node.kill()?;
+        node = next.start(&folder, stage.peers)?;
+        finish(&mut clients, round)?;
+    }
+    clients.wait_for_end()
+}
+
+/// Klamm coordinates and is killed, then Kafka. Both lead a partition of the transactions, so that
+/// markers, verifications and share state cross between them in each direction.
+pub(super) fn in_cluster(stage: &Stage<'_>) -> Verdict {
+    only_in_full(stage)?;
+    let members =
+        [(&Software::Kafka, "broker,controller"), (&Software::Kafka, "broker"), (software(stage)?, "broker")];
+    let settings = [QUICK, &[("auto.leader.rebalance.enable", "false")]].concat();
+    let mut cluster =
+        Cluster::format(&stage.scratch().join("cluster"), stage.peers, &members, &settings, Voters::Static)?;
+    cluster.start_all()?;
+    let bootstrap = cluster.folder(1).address().to_owned();
+    let replicas = vec![format!("{OURS}:{KAFKAS}"); 3].join(",");
+    for (topic, policy) in INTERNAL_TOPICS {
+        create(
+            stage,
+            &bootstrap,
+            &format!("{topic} --replica-assignment {replicas} --config cleanup.policy={policy}"),
+        )?;
+    }
+    create(stage, &bootstrap, &format!("records --replica-assignment {OURS}:1,1:{OURS}"))?;
+    wait_until_in_sync(stage, &bootstrap)?;
+    let mut clients = clients(stage, &bootstrap)?;
+    for (round, coordinator) in [(1, OURS), (2, KAFKAS)] {
+        open(&mut clients, round)?;
+        wait_for_tool(stage, &bootstrap, ("TopicCommand", "--describe --topic __.*"), |said| {
+            said.matches(&format!("Leader: {coordinator}\t")).count() == 3 * INTERNAL_TOPICS.len()
+        })?;
+        cluster.kill(coordinator)?;
+        finish(&mut clients, round)?;
+        if coordinator == OURS {
+            cluster.start(OURS)?;
+            wait_until_in_sync(stage, &bootstrap)?;
+            let election = "--election-type preferred --topic records --partition 0";
+            stage.tool("LeaderElectionCommand", &format!("--bootstrap-server {bootstrap} {election}"))?;
+        }
+    }
+    clients.wait_for_end()
+}
+
+/// Starts the clients and has them do a round without a handover, so that every group has state.
+fn clients(stage: &Stage<'_>, bootstrap: &str) -> Verdict<Application> {
+    let settings = "--alter --group share --add-config share.auto.offset.reset=earliest,share.isolation.level=read_committed";
+    stage.tool("kafka.admin.ConfigCommand", &format!("--bootstrap-server {bootstrap} {settings}"))?;
+    stage.file("Handover.java", include_str!("Handover.java"))?;
+    let mut clients = Application::start(stage, "clients", "Handover.java", bootstrap)?;
+    open(&mut clients, 0)?;
+    finish(&mut clients, 0)?;
+    Ok(clients)
+}
+
+fn open(clients: &mut Application, round: usize) -> Verdict {
+    step(clients, &format!("round {round} is open"))
+}
+
+fn finish(clients: &mut Application, round: usize) -> Verdict {
+    step(clients, &format!("round {round} is done"))
+}
+
+fn step(clients: &mut Application, line: &str) -> Verdict {
+    clients.resume()?;
+    clients.wait_for(line, |output| output.contains(line))
+}
