@@ -54,6 +54,10 @@ pub use self::config::{
 };
 pub use self::consumer::group::assignor::Assignor;
 pub use self::consumer::share::{Acknowledgement, ShareConsumer, ShareRecords};
+pub use self::consumer::streams::{
+    StreamsEndpoint, StreamsMember, StreamsNews, StreamsProfile, StreamsStatus, StreamsTask, StreamsTasks,
+    Subtopology,
+};
 pub use self::consumer::{
     CommitError, ConsumeError, Consumer, CorruptBatch, Event, GroupMetadata, Iter as RecordsIter, Records,
     StartAt,

@@ -3,16 +3,16 @@
 use std::borrow::Cow;
 
 use klamm_protocol::ErrorCode;
+use klamm_protocol::messages::ConsumerGroupDescribeRequest;
 use klamm_protocol::messages::consumer_group_describe_response as consumer;
 use klamm_protocol::messages::streams_group_describe_response as streams;
-use klamm_protocol::messages::{ConsumerGroupDescribeRequest, StreamsGroupDescribeRequest};
 
 use super::groups::{GroupDescription, GroupMember};
 use super::{Admin, AdminError, Refusal};
 use crate::TopicPartition;
 
 /// The one group that was asked for, or why there is none.
-fn only<G>(
+pub(super) fn only<G>(
     groups: Vec<G>,
     error: impl Fn(&G) -> (ErrorCode, Option<Cow<'static, str>>),
 ) -> Result<G, Refusal> {
@@ -52,12 +52,7 @@ impl Admin {
     }
 
     async fn describe_streams_group(&self, group: &str) -> Result<GroupDescription, AdminError> {
-        let request = StreamsGroupDescribeRequest { group_ids: vec![group.into()], ..Default::default() };
-        let (coordinator, described) = self
-            .of_coordinator(group, &request, |response| {
-                only(response.groups, |group| (group.error_code, group.error_message.clone()))
-            })
-            .await?;
+        let (coordinator, described) = self.streams_group(group).await?;
         let topology = described.topology.and_then(|topology| topology.subtopologies).unwrap_or_default();
         Ok(GroupDescription {
             id: group.to_owned(),

@@ -17,6 +17,7 @@ mod quorum;
 mod quotas;
 mod reassignments;
 mod share_groups;
+mod streams_groups;
 mod topics;
 mod transactions;
 mod users;
@@ -47,6 +48,7 @@ pub use self::quorum::{Quorum, QuorumReplica};
 pub use self::quotas::{QuotaEntity, QuotaName};
 pub use self::reassignments::Reassignment;
 pub use self::share_groups::ShareGroupOffset;
+pub use self::streams_groups::{StreamsApplication, StreamsThread};
 pub use self::topics::{CreatedTopic, NewPartitions, NewTopic};
 pub use self::transactions::{
     OpenTransaction, TransactionDescription, TransactionFilter, TransactionListing,

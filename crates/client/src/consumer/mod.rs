@@ -14,6 +14,7 @@ mod group_heartbeat;
 mod positions;
 mod records;
 pub(crate) mod share;
+pub(crate) mod streams;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;

@@ -144,6 +144,9 @@ impl Delivery {
 
     /// The outcome, if it is known already.
     pub fn try_get(&self) -> Option<Result<Delivered, DeliveryError>> {
+        if let Decided::Settled(Ok(ack)) = self.outcome.state.get()? {
+            return Some(Ok(self.locate(ack)));
+        }
         let mut waiting = self.clone();
         loop {
             let outcome = Arc::clone(&waiting.outcome);

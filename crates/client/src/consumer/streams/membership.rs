@@ -1,0 +1,268 @@
+//! The state of a streams member: heartbeats out, answers in, news for the owner. No I/O.
+//!
+//! Invariants:
+//! - A task is reported as owned from the answer that assigns it until the owner has given it up, so
+//!   the coordinator never hands out a task that may still be running here.
+//! - A fenced member has no epoch until its owner rejoins, so work from before cannot be committed.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use klamm_protocol::messages::{
+    StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, streams_group_heartbeat_request as request,
+    streams_group_heartbeat_response as response,
+};
+
+use super::{StreamsEndpoint, StreamsProfile, StreamsTask, StreamsTasks};
+use crate::{AdminError, TopicPartition};
+
+const JOIN_EPOCH: i32 = 0;
+const LEAVE_EPOCH: i32 = -1;
+const STATIC_LEAVE_EPOCH: i32 = -2;
+/// Brokers that know only version 0 of the heartbeat refuse task offsets.
+const TASK_OFFSETS_SINCE: i16 = 1;
+/// A rebalance takes several heartbeats, so they come quickly after a change and slow down from here.
+const PAUSE_MS_MIN: u64 = 20;
+/// The longest pause while the assignment is held up.
+const WAITING_PAUSE_MS_MAX: u64 = 250;
+
+/// A change that the owner of a member has to act on.
+#[derive(Debug, Clone)]
+pub enum StreamsNews {
+    /// The member is to have these tasks. Commit and close the others, then acknowledge.
+    Assigned(StreamsTasks),
+    /// Other members may run this one's tasks already. Discard uncommitted work, then rejoin.
+    Fenced,
+    /// The conditions that hold now, with the coordinator's words for them.
+    Status(Vec<(StreamsStatus, String)>),
+    /// All members that serve queries.
+    Endpoints(Vec<StreamsEndpoint>),
+    /// The coordinator refuses the member for good.
+    Refused(AdminError),
+}
+
+/// A condition of a streams group.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StreamsStatus {
+    /// An input topic does not exist.
+    MissingSourceTopics,
+    /// Topics do not have the partition counts that the topology needs.
+    IncorrectlyPartitionedTopics,
+    /// Internal topics are being created.
+    MissingInternalTopics,
+    /// A member has asked all members to stop.
+    ShutdownApplication,
+    /// The assignment waits for more members.
+    AssignmentDelayed,
+    /// Another status code, which does not hold up the assignment.
+    Other(i8),
+}
+
+impl StreamsStatus {
+    fn from_code(code: i8) -> Self {
+        match code {
+            1 => Self::MissingSourceTopics,
+            2 => Self::IncorrectlyPartitionedTopics,
+            3 => Self::MissingInternalTopics,
+            4 => Self::ShutdownApplication,
+            5 => Self::AssignmentDelayed,
+            code => Self::Other(code),
+        }
+    }
+
+    /// Returns whether the group assigns no tasks while this holds.
+    pub fn holds_up_assignment(self) -> bool {
+        !matches!(self, Self::Other(_))
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Membership {
+    epoch: i32,
+    endpoint_epoch: i32,
+    assigned: Option<StreamsTasks>,
+    owned: StreamsTasks,
+    status: Vec<(StreamsStatus, String)>,
+    /// At most one piece of each kind, the latest.
+    news: Vec<StreamsNews>,
+    pause_ms: u64,
+    pub(super) is_fenced: bool,
+    pub(super) polled_at_ms: i64,
+    pub(super) task_offsets: BTreeMap<StreamsTask, i64>,
+    /// Set when the owner leaves; true if the whole application is to stop.
+    pub(super) leaving: Option<bool>,
+}
+
+impl Membership {
+    pub(super) fn new(task_offsets: BTreeMap<StreamsTask, i64>, now_ms: i64) -> Self {
+        Self { task_offsets, polled_at_ms: now_ms, ..Self::default() }
+    }
+
+    pub(super) fn poll(&mut self, now_ms: i64) -> Option<StreamsNews> {
+        self.polled_at_ms = now_ms;
+        (!self.news.is_empty()).then(|| self.news.remove(0))
+    }
+
+    pub(super) fn tell(&mut self, news: StreamsNews) {
+        self.news.retain(|earlier| std::mem::discriminant(earlier) != std::mem::discriminant(&news));
+        self.news.push(news);
+        self.pause_ms = 0;
+    }
+
+    pub(super) fn commit_epoch(&self) -> Option<i32> {
+        (self.epoch > JOIN_EPOCH).then_some(self.epoch)
+    }
+
+    pub(super) fn assign(&mut self, tasks: StreamsTasks) {
+        if self.assigned.as_ref() != Some(&tasks) {
+            self.owned = self.owned.union(&tasks);
+            self.assigned = Some(tasks.clone());
+            self.tell(StreamsNews::Assigned(tasks));
+        }
+    }
+
+    pub(super) fn acknowledge(&mut self, kept: &StreamsTasks) {
+        if let Some(assigned) = &self.assigned {
+            self.owned = kept.union(assigned);
+        }
+    }
+
+    pub(super) fn fence(&mut self) {
+        (self.epoch, self.assigned, self.owned) = (JOIN_EPOCH, None, StreamsTasks::default());
+        self.is_fenced = true;
+        self.news.retain(|news| !matches!(news, StreamsNews::Assigned(_)));
+        self.tell(StreamsNews::Fenced);
+    }
+
+    pub(super) fn rejoin(&mut self) {
+        self.is_fenced = false;
+    }
+
+    /// Returns the next heartbeat. A fenced member sends only the one with which it leaves.
+    pub(super) fn request<'p>(
+        &self,
+        profile: &'p StreamsProfile,
+        version: i16,
+    ) -> StreamsGroupHeartbeatRequest<'p> {
+        let mut request = StreamsGroupHeartbeatRequest {
+            group_id: profile.group_id.as_str().into(),
+            member_id: profile.member_id.as_str().into(),
+            member_epoch: self.epoch,
+            instance_id: profile.instance_id.as_ref().map(Into::into),
+            endpoint_information_epoch: if self.epoch == JOIN_EPOCH { -1 } else { self.endpoint_epoch },
+            shutdown_application: self.leaving == Some(true),
+            ..StreamsGroupHeartbeatRequest::default()
+        };
+        if self.leaving.is_some() || self.is_fenced {
+            request.member_epoch =
+                if profile.instance_id.is_some() { STATIC_LEAVE_EPOCH } else { LEAVE_EPOCH };
+            return request;
+        }
+        if self.epoch == JOIN_EPOCH {
+            profile.introduce(&mut request);
+        }
+        request.active_tasks = Some(task_ids(&self.owned.active));
+        request.standby_tasks = Some(task_ids(&self.owned.standby));
+        request.warmup_tasks = Some(task_ids(&self.owned.warmup));
+        let offsets = self.task_offsets.iter().map(|((id, partition), offset)| request::TaskOffset {
+            subtopology_id: id.clone().into(),
+            partition: *partition,
+            offset: *offset,
+        });
+        request.task_offsets = (version >= TASK_OFFSETS_SINCE).then(|| offsets.collect());
+        request
+    }
+
+    /// Takes an answer without an error. Returns the pause before the next heartbeat in milliseconds.
+    pub(super) fn heard(&mut self, answer: &StreamsGroupHeartbeatResponse<'_>) -> u64 {
+        (self.epoch, self.endpoint_epoch) = (answer.member_epoch, answer.endpoint_information_epoch);
+        let status = answer.status.iter().flatten();
+        let status: Vec<_> = status
+            .map(|it| (StreamsStatus::from_code(it.status_code), it.status_detail.to_string()))
+            .collect();
+        if status != self.status {
+            self.status.clone_from(&status);
+            self.tell(StreamsNews::Status(status));
+        }
+        if answer.active_tasks.is_some() {
+            let lists = [&answer.active_tasks, &answer.standby_tasks, &answer.warmup_tasks];
+            let lists = lists.map(|list| list.as_deref().unwrap_or_default());
+            self.assign(StreamsTasks::read(lists, |ids| (&ids.subtopology_id, &ids.partitions)));
+        }
+        let mut pause_ms = (self.pause_ms * 3 / 2).max(PAUSE_MS_MIN);
+        if self.status.iter().any(|(status, _)| status.holds_up_assignment()) {
+            pause_ms = pause_ms.min(WAITING_PAUSE_MS_MAX);
+        }
+        if let Some(endpoints) = &answer.partitions_by_user_endpoint {
+            self.tell(StreamsNews::Endpoints(endpoints.iter().map(endpoint).collect()));
+        }
+        self.pause_ms = pause_ms.min(answer.heartbeat_interval_ms.max(1) as u64);
+        self.pause_ms
+    }
+}
+
+fn task_ids(tasks: &BTreeSet<StreamsTask>) -> Vec<request::TaskIds<'static>> {
+    let tasks: Vec<_> = tasks.iter().collect();
+    let ids = |tasks: &[&StreamsTask]| request::TaskIds {
+        subtopology_id: tasks[0].0.clone().into(),
+        partitions: tasks.iter().map(|(_, partition)| *partition).collect(),
+    };
+    tasks.chunk_by(|left, right| left.0 == right.0).map(ids).collect()
+}
+
+fn endpoint(member: &response::EndpointToPartitions<'_>) -> StreamsEndpoint {
+    let [active, standby] = [&member.active_partitions, &member.standby_partitions].map(|topics| {
+        let topics = topics.iter();
+        topics
+            .flat_map(|it| it.partitions.iter().map(|index| TopicPartition::new(&it.topic, *index)))
+            .collect()
+    });
+    let address = (member.user_endpoint.host.to_string(), member.user_endpoint.port);
+    StreamsEndpoint { address, active, standby }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn assign(membership: &mut Membership, partitions: &[i32]) {
+        let ids = response::TaskIds { subtopology_id: "0".into(), partitions: partitions.to_vec() };
+        let active_tasks = Some(vec![ids]);
+        membership.heard(&StreamsGroupHeartbeatResponse {
+            member_epoch: 3,
+            active_tasks,
+            ..Default::default()
+        });
+    }
+
+    fn reported(membership: &Membership) -> Vec<i32> {
+        let profile = StreamsProfile::default();
+        let tasks = membership.request(&profile, 1).active_tasks.into_iter().flatten();
+        tasks.flat_map(|ids| ids.partitions).collect()
+    }
+
+    #[test]
+    fn a_revoked_task_is_reported_until_the_owner_has_given_it_up() {
+        let mut membership = Membership::default();
+        assign(&mut membership, &[0, 1]);
+        let Some(StreamsNews::Assigned(first)) = membership.poll(0) else { panic!("no tasks") };
+        assign(&mut membership, &[0]);
+        membership.acknowledge(&first);
+        assert_eq!(reported(&membership), [0, 1]);
+        let Some(StreamsNews::Assigned(second)) = membership.poll(0) else { panic!("no tasks") };
+        membership.acknowledge(&second);
+        assert_eq!(reported(&membership), [0]);
+    }
+
+    #[test]
+    fn a_fenced_member_cannot_commit_and_rejoins_without_tasks() {
+        let mut membership = Membership::default();
+        assign(&mut membership, &[0]);
+        assert_eq!(membership.commit_epoch(), Some(3));
+        membership.fence();
+        assert_eq!(membership.commit_epoch(), None);
+        assert!(matches!(membership.poll(0), Some(StreamsNews::Fenced)));
+        membership.rejoin();
+        assert!(reported(&membership).is_empty());
+        assert!(membership.request(&StreamsProfile::default(), 1).topology.is_some());
+    }
+}

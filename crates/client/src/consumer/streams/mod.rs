@@ -1,0 +1,145 @@
+//! Streams groups (KIP-1071): the coordinator assigns tasks, and the member decides what to read.
+//!
+//! A [`StreamsMember`] heartbeats in the background. Its owner asks it for news, assigns the
+//! partitions of its tasks to a [`Consumer`] by hand, and commits in the member's name.
+
+mod heartbeat;
+mod membership;
+mod profile;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::task::JoinHandle;
+
+use self::membership::Membership;
+pub use self::membership::{StreamsNews, StreamsStatus};
+pub use self::profile::{StreamsEndpoint, StreamsProfile, StreamsTask, StreamsTasks, Subtopology};
+use super::group::offsets::{self, Committer, OffsetsError};
+use super::{Consumer, GroupMetadata, StartAt};
+use crate::clock::now_ms;
+use crate::cluster::Cluster;
+use crate::{AdminError, GroupOffset, Refusal, RequestError, TopicPartition};
+
+/// A member of a streams group. Dropping it ends its heartbeats without leaving the group.
+pub struct StreamsMember {
+    link: Arc<Link>,
+    heartbeats: JoinHandle<()>,
+}
+
+/// The state that a member's owner and its heartbeat task share.
+struct Link {
+    cluster: Arc<Cluster>,
+    profile: StreamsProfile,
+    membership: Mutex<Membership>,
+    /// The next heartbeat is due at once.
+    wake: Notify,
+    news: Notify,
+}
+
+impl StreamsMember {
+    /// Joins the group over the consumer's connections. Heartbeats run on the current tokio runtime.
+    pub fn join(consumer: &Consumer, profile: StreamsProfile) -> Self {
+        let link = Arc::new(Link {
+            cluster: Arc::clone(&consumer.shared.cluster),
+            membership: Mutex::new(Membership::new(profile.task_offsets.clone(), now_ms())),
+            profile,
+            wake: Notify::new(),
+            news: Notify::new(),
+        });
+        Self { heartbeats: tokio::spawn(heartbeat::run(Arc::clone(&link))), link }
+    }
+
+    /// Returns the next piece of news. A member that is not polled within its rebalance timeout leaves.
+    pub fn poll(&self) -> Option<StreamsNews> {
+        self.link.membership.lock().poll(now_ms())
+    }
+
+    /// Waits until there may be news.
+    pub async fn changed(&self) {
+        self.link.news.notified().await;
+    }
+
+    /// Tells the coordinator that the owner has given up all tasks but these.
+    pub fn acknowledge(&self, tasks: &StreamsTasks) {
+        self.link.membership.lock().acknowledge(tasks);
+        self.link.wake.notify_one();
+    }
+
+    /// Joins again after [`StreamsNews::Fenced`], once the owner has discarded its uncommitted work.
+    pub fn rejoin(&self) {
+        self.link.membership.lock().rejoin();
+        self.link.wake.notify_one();
+    }
+
+    /// Replaces [`StreamsProfile::task_offsets`].
+    pub fn set_task_offsets(&self, offsets: BTreeMap<StreamsTask, i64>) {
+        self.link.membership.lock().task_offsets = offsets;
+    }
+
+    /// Returns the identity to commit offsets with; `None` while the member is not in the group.
+    pub fn group_metadata(&self) -> Option<GroupMetadata> {
+        let profile = &self.link.profile;
+        Some(GroupMetadata {
+            group_id: profile.group_id.clone(),
+            generation: self.link.membership.lock().commit_epoch()?,
+            member_id: profile.member_id.clone(),
+            instance_id: profile.instance_id.clone(),
+        })
+    }
+
+    /// Leaves the group; a static member keeps its tasks until its session ends. With
+    /// `shuts_down_application`, all other members are told to stop.
+    pub async fn leave(mut self, shuts_down_application: bool) {
+        self.link.membership.lock().leaving = Some(shuts_down_application);
+        self.link.wake.notify_one();
+        // A task that has ended already has no membership to give up.
+        let _ = (&mut self.heartbeats).await;
+    }
+}
+
+impl Drop for StreamsMember {
+    fn drop(&mut self) {
+        self.heartbeats.abort();
+    }
+}
+
+impl Consumer {
+    /// Adds a partition to an assignment made by hand; the others keep their positions.
+    pub fn assign_also(&self, partition: TopicPartition, start: StartAt) {
+        self.shared.state.lock().positions.start(partition, start);
+        self.shared.wake.notify_one();
+    }
+
+    /// Removes a partition from an assignment made by hand, with the records fetched ahead for it.
+    pub fn unassign(&self, partition: &TopicPartition) {
+        self.shared.state.lock().positions.remove(partition);
+        self.shared.wake.notify_one();
+    }
+
+    /// Commits offsets in the name of a [`StreamsMember`].
+    pub async fn commit_as(
+        &self,
+        member: &GroupMetadata,
+        offsets: &BTreeMap<TopicPartition, GroupOffset>,
+    ) -> Result<(), AdminError> {
+        let GroupMetadata { group_id, generation, member_id, instance_id } = member.clone();
+        let committer = Committer { member_id, instance_id, generation, ..Committer::none() };
+        let cluster = &self.shared.cluster;
+        let committed = cluster.retrying(cluster.api_deadline(), OffsetsError::is_retriable, || async {
+            let node = cluster.group_coordinator(&group_id).await?;
+            let connection = cluster.coordinator(node).await.map_err(RequestError::from)?;
+            let answers = offsets::commit(cluster, &connection, &group_id, &committer, offsets).await?;
+            answers.iter().try_for_each(|(_, code)| code.check()).map_err(OffsetsError::Refused)
+        });
+        committed.await.map_err(|error| match error {
+            OffsetsError::Request(error) => error.into(),
+            OffsetsError::Refused(code) => AdminError::Refused {
+                what: format!("offsets of group `{group_id}`"),
+                refusal: Refusal { code, message: None },
+            },
+        })
+    }
+}
