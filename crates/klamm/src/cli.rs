@@ -18,6 +18,7 @@ use crate::quota::QuotaCommand;
 use crate::random_uuid::RandomUuid;
 use crate::settings::Settings;
 use crate::start::Start;
+use crate::streams::StreamsCommand;
 use crate::token::TokenCommand;
 use crate::topic::TopicCommand;
 use crate::transaction::TransactionCommand;
@@ -60,6 +61,8 @@ pub(crate) enum Command {
     Consume(Consume),
     #[command(subcommand)]
     Group(GroupCommand),
+    #[command(subcommand)]
+    Streams(StreamsCommand),
     #[command(subcommand)]
     Transaction(TransactionCommand),
     #[command(subcommand)]

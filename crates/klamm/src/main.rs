@@ -35,6 +35,7 @@ mod random_uuid;
 mod settings;
 mod signals;
 mod start;
+mod streams;
 mod table;
 mod time;
 mod token;
@@ -80,6 +81,7 @@ fn run(command: &Command, verbose: u8) -> Result<(), Failure> {
         Command::Produce(command) => block_on(command.run()),
         Command::Consume(command) => block_on(command.run()),
         Command::Group(command) => block_on(noting_delay(command.run())),
+        Command::Streams(command) => block_on(noting_delay(command.run())),
         Command::Transaction(command) => block_on(noting_delay(command.run())),
         Command::Config(command) => block_on(noting_delay(command.run())),
         Command::User(command) => block_on(noting_delay(command.run())),
