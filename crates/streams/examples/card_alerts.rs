@@ -8,13 +8,14 @@ mod demo;
 use std::time::Duration;
 
 use demo::Demo;
-use klamm_streams::{BoxError, KafkaStreams, SlidingWindows, StreamsBuilder, Windowed};
+use klamm_streams::{BoxError, SlidingWindows, Streams, StreamsBuilder, Windowed};
 
 /// More payments within ten seconds are suspicious.
 const PAYMENTS_MAX: i64 = 3;
 
-fn main() -> Result<(), BoxError> {
-    let demo = Demo::new(&["payments", "card-alerts"])?;
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> Result<(), BoxError> {
+    let demo = Demo::new(&["payments", "card-alerts"]).await?;
 
     let builder = StreamsBuilder::new();
     builder
@@ -28,8 +29,7 @@ fn main() -> Result<(), BoxError> {
             windowed.map_or_else(String::new, |windowed| windowed.key.clone())
         })
         .to("card-alerts");
-    let streams = KafkaStreams::start(builder.build()?, demo.config("card-alerts"))?;
-    streams.wait_until_running();
+    let streams = Streams::start(builder.build()?, demo.config("card-alerts")).await?;
 
     let payments = [
         ("4000-01", "12.50", 0),
@@ -40,6 +40,6 @@ fn main() -> Result<(), BoxError> {
         ("4000-01", "99.00", 4),
     ];
     let show = |card: String, payments: i64| format!("card {card}: {payments} payments within 10 seconds");
-    demo.print("card-alerts", 1, || demo.send("payments", &payments), show)?;
-    Ok(streams.close()?)
+    demo.print("card-alerts", 1, demo.send("payments", &payments), show).await?;
+    Ok(streams.close().await?)
 }

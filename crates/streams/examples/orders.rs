@@ -6,13 +6,14 @@
 mod demo;
 
 use std::io::Write;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use demo::Demo;
-use klamm_streams::{BoxError, KafkaStreams, StreamsBuilder};
+use klamm_streams::{BoxError, QueryError, Streams, StreamsBuilder};
 
-fn main() -> Result<(), BoxError> {
-    let demo = Demo::new(&["order-events"])?;
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> Result<(), BoxError> {
+    let demo = Demo::new(&["order-events"]).await?;
 
     let builder = StreamsBuilder::new();
     builder.stream::<String, String>("order-events").group_by_key().aggregate(
@@ -25,23 +26,24 @@ fn main() -> Result<(), BoxError> {
         },
         "orders",
     );
-    let streams = KafkaStreams::start(builder.build()?, demo.config("orders"))?;
-    streams.wait_until_running();
+    let streams = Streams::start(builder.build()?, demo.config("orders")).await?;
 
-    demo.send(
-        "order-events",
-        &[("7", "placed", 0), ("8", "placed", 1), ("7", "paid", 2), ("7", "shipped", 3)],
-    )?;
-    let began = Instant::now();
-    while streams.get::<String, String>("orders", &"7".to_owned()).as_deref() != Some("is on its way") {
-        if began.elapsed() > Duration::from_secs(60) {
-            return Err("the order did not get on its way".into());
-        }
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    let sent = demo
+        .send(
+            "order-events",
+            &[("7", "placed", 0), ("8", "placed", 1), ("7", "paid", 2), ("7", "shipped", 3)],
+        )
+        .await?;
+    // The bound makes sure that each answer reflects the events above.
+    let orders = streams.store::<String, String>("orders").at_least(sent);
     for order in ["7", "8"] {
-        let state = streams.get::<String, String>("orders", &order.to_owned()).unwrap_or_default();
+        let state = loop {
+            match orders.get(order.to_owned()).await {
+                Err(QueryError::NotUpToBound(_)) => tokio::time::sleep(Duration::from_millis(10)).await,
+                answer => break answer?.value.unwrap_or_default(),
+            }
+        };
         writeln!(std::io::stdout(), "order {order} {state}")?;
     }
-    Ok(streams.close()?)
+    Ok(streams.close().await?)
 }

@@ -8,10 +8,11 @@ mod demo;
 use std::time::Duration;
 
 use demo::Demo;
-use klamm_streams::{BoxError, KafkaStreams, StreamsBuilder, TimeWindows, Windowed};
+use klamm_streams::{BoxError, Streams, StreamsBuilder, TimeWindows, Windowed};
 
-fn main() -> Result<(), BoxError> {
-    let demo = Demo::new(&["views", "user-regions", "views-by-region"])?;
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> Result<(), BoxError> {
+    let demo = Demo::new(&["views", "user-regions", "views-by-region"]).await?;
 
     let builder = StreamsBuilder::new();
     let regions = builder.table::<String, String>("user-regions");
@@ -26,15 +27,14 @@ fn main() -> Result<(), BoxError> {
             windowed.map_or_else(String::new, |windowed| windowed.key.clone())
         })
         .to("views-by-region");
-    let streams = KafkaStreams::start(builder.build()?, demo.config("page-views"))?;
-    streams.wait_until_running();
+    let streams = Streams::start(builder.build()?, demo.config("page-views")).await?;
 
     // Rows of the table that are older than a view are there when it is joined.
     let users = [("ada", "europe", -60), ("grace", "america", -60), ("linus", "europe", -60)];
     let views =
         [("ada", "/", 0), ("grace", "/docs", 1), ("linus", "/", 2), ("ada", "/docs", 3), ("eve", "/", 4)];
-    demo.send("user-regions", &users)?;
+    demo.send("user-regions", &users).await?;
     let show = |region: String, views: i64| format!("{region}: {views} in this minute");
-    demo.print("views-by-region", views.len(), || demo.send("views", &views), show)?;
-    Ok(streams.close()?)
+    demo.print("views-by-region", views.len(), demo.send("views", &views), show).await?;
+    Ok(streams.close().await?)
 }

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use demo::Demo;
 use klamm_streams::{
-    BoxError, KafkaStreams, ProcessResult, Processor, ProcessorContext, PunctuationId, PunctuationType,
-    Record, StoreBuilder, StreamsBuilder, with_stores,
+    BoxError, ProcessResult, Processor, ProcessorContext, PunctuationId, PunctuationType, Record,
+    StoreBuilder, Streams, StreamsBuilder, with_stores,
 };
 
 /// A sensor that says nothing for so long is silent.
@@ -59,8 +59,9 @@ impl Processor<String, String> for Watch {
     }
 }
 
-fn main() -> Result<(), BoxError> {
-    let demo = Demo::new(&["readings", "silent-sensors"])?;
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> Result<(), BoxError> {
+    let demo = Demo::new(&["readings", "silent-sensors"]).await?;
 
     let builder = StreamsBuilder::new();
     let last_seen = StoreBuilder::key_value::<String, i64>("last-seen");
@@ -68,11 +69,10 @@ fn main() -> Result<(), BoxError> {
         .stream::<String, String>("readings")
         .process(with_stores(|| Watch, [last_seen], &[]))
         .to("silent-sensors");
-    let streams = KafkaStreams::start(builder.build()?, demo.config("silent-sensors"))?;
-    streams.wait_until_running();
+    let streams = Streams::start(builder.build()?, demo.config("silent-sensors")).await?;
 
     let readings = [("cellar", "12.1", 0), ("roof", "21.7", 0)];
     let show = |sensor: String, message: String| format!("{sensor}: {message}");
-    demo.print("silent-sensors", 2, || demo.send("readings", &readings), show)?;
-    Ok(streams.close()?)
+    demo.print("silent-sensors", 2, demo.send("readings", &readings), show).await?;
+    Ok(streams.close().await?)
 }

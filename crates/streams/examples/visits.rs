@@ -8,10 +8,11 @@ mod demo;
 use std::time::Duration;
 
 use demo::Demo;
-use klamm_streams::{BoxError, EmitStrategy, KafkaStreams, SessionWindows, StreamsBuilder, Windowed};
+use klamm_streams::{BoxError, EmitStrategy, SessionWindows, Streams, StreamsBuilder, Windowed};
 
-fn main() -> Result<(), BoxError> {
-    let demo = Demo::new(&["clicks", "visits"])?;
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> Result<(), BoxError> {
+    let demo = Demo::new(&["clicks", "visits"]).await?;
 
     let builder = StreamsBuilder::new();
     builder
@@ -31,18 +32,17 @@ fn main() -> Result<(), BoxError> {
             (visit.map_or_else(String::new, |visit| visit.key.clone()), format!("{path}in {seconds} s"))
         })
         .to("visits");
-    let streams = KafkaStreams::start(builder.build()?, demo.config("visits"))?;
-    streams.wait_until_running();
+    let streams = Streams::start(builder.build()?, demo.config("visits")).await?;
 
     // The last click is another visit: it moves the time on, so that the first one can end. Ended
     // sessions are looked for once a second.
     let clicks = [("ada", "/", 0), ("ada", "/docs", 5), ("ada", "/docs/streams", 25)];
-    let click = || {
-        demo.send("clicks", &clicks)?;
-        std::thread::sleep(Duration::from_millis(1100));
-        demo.send("clicks", &[("ada", "/", 90)])
+    let click = async {
+        demo.send("clicks", &clicks).await?;
+        tokio::time::sleep(Duration::from_millis(1100)).await;
+        demo.send("clicks", &[("ada", "/", 90)]).await
     };
     let show = |visitor: String, visit: String| format!("{visitor}: {visit}");
-    demo.print("visits", 1, click, show)?;
-    Ok(streams.close()?)
+    demo.print("visits", 1, click, show).await?;
+    Ok(streams.close().await?)
 }

@@ -5,10 +5,11 @@
 mod demo;
 
 use demo::Demo;
-use klamm_streams::{BoxError, KafkaStreams, StreamsBuilder};
+use klamm_streams::{BoxError, Streams, StreamsBuilder};
 
-fn main() -> Result<(), BoxError> {
-    let demo = Demo::new(&["lines", "word-counts"])?;
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> Result<(), BoxError> {
+    let demo = Demo::new(&["lines", "word-counts"]).await?;
 
     let builder = StreamsBuilder::new();
     builder
@@ -18,11 +19,10 @@ fn main() -> Result<(), BoxError> {
         .count("counts")
         .to_stream()
         .to("word-counts");
-    let streams = KafkaStreams::start(builder.build()?, demo.config("word-count"))?;
-    streams.wait_until_running();
+    let streams = Streams::start(builder.build()?, demo.config("word-count")).await?;
 
     let lines = [("", "the quick brown fox", 0), ("", "jumps over the lazy dog", 1), ("", "The end", 2)];
     let show = |word: String, count: i64| format!("{word}: {count}");
-    demo.print("word-counts", 11, || demo.send("lines", &lines), show)?;
-    Ok(streams.close()?)
+    demo.print("word-counts", 11, demo.send("lines", &lines), show).await?;
+    Ok(streams.close().await?)
 }

@@ -1,11 +1,13 @@
 //! Settings of an application, under Kafka's names.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::error::TopologyError;
+use crate::runtime::{FailureResponse, RestoreEvent, StreamsError};
 use crate::task::{ErrorHandler, LogAndContinue, LogAndFail};
 
 /// What is promised about records when something fails.
@@ -18,15 +20,17 @@ pub enum ProcessingGuarantee {
     ExactlyOnce,
 }
 
-/// Called with the name of each processor that a topology gets, in order; what it returns runs
-/// around that processor.
+/// Called with the name of each processor that a topology gets, in order.
 pub type ProcessorWrapper = Arc<dyn Fn(&str) + Send + Sync>;
+
+type RestoreListener = Arc<dyn Fn(&RestoreEvent<'_>) + Send + Sync>;
+type FailureHandler = Arc<dyn Fn(&StreamsError) -> FailureResponse + Send + Sync>;
 
 /// Settings of an application. [`StreamsConfig::new`] has Kafka's defaults; [`StreamsConfig::set`]
 /// takes Kafka's names.
 #[derive(Clone)]
 pub struct StreamsConfig {
-    /// `application.id`: the consumer group, and the first part of internal topics' names.
+    /// `application.id`: the streams group, and the first part of internal topics' names.
     pub application_id: String,
     /// `bootstrap.servers`
     pub bootstrap_servers: String,
@@ -41,7 +45,7 @@ pub struct StreamsConfig {
     pub cache_size_max: usize,
     /// `processing.guarantee`
     pub processing_guarantee: ProcessingGuarantee,
-    /// `state.dir`
+    /// `state.dir`; empty keeps all stores in memory.
     pub state_dir: PathBuf,
     /// `replication.factor` of internal topics; −1: the broker's default.
     pub replication_factor: i16,
@@ -58,10 +62,41 @@ pub struct StreamsConfig {
     emit_interval_windows_ms: Option<i64>,
     /// The same for left and outer joins.
     emit_interval_joins_ms: Option<i64>,
+    /// `statestore.uncommitted.max.bytes`
+    pub(crate) unsaved_bytes_max: usize,
+    /// `klamm.block.cache.bytes`
+    pub(crate) block_cache_bytes: u64,
+    /// `klamm.metrics.listener`
+    pub(crate) metrics_listener: Option<(String, u16)>,
+    /// `application.server`
+    pub(crate) application_server: Option<(String, u16)>,
+    /// `num.standby.replicas`
+    pub(crate) standby_replicas: Option<u16>,
+    /// `max.task.idle.ms`
+    pub(crate) task_idle_ms_max: i64,
+    /// `task.timeout.ms`
+    pub(crate) task_timeout: Duration,
+    /// `state.cleanup.delay.ms`
+    pub(crate) cleanup_delay: Duration,
+    /// `state.cleanup.dir.max.age.ms`
+    pub(crate) folder_age_max: Option<Duration>,
+    /// `repartition.purge.interval.ms`
+    pub(crate) purge_interval: Duration,
+    /// `windowstore.changelog.additional.retention.ms`
+    pub(crate) additional_retention_ms: i64,
+    /// Whether `dsl.store.suppliers.class` keeps the DSL's stores in memory.
+    pub(crate) dsl_stores_in_memory: bool,
+    /// `topic.*`: settings of internal topics.
+    pub(crate) topic_settings: BTreeMap<String, String>,
+    /// `client.tag.*`
+    pub(crate) tags: BTreeMap<String, String>,
     /// Settings of the clients, by their names.
     pub(crate) client_settings: Vec<(String, String)>,
     deserialization: Handler,
     processing: Handler,
+    production: Handler,
+    pub(crate) restore_listener: Option<RestoreListener>,
+    pub(crate) failure_handler: Option<FailureHandler>,
     pub(crate) wrapper: Option<ProcessorWrapper>,
 }
 
@@ -116,6 +151,20 @@ fn parse<T: FromStr>(name: &str, value: &str) -> Result<T, TopologyError> {
     value.parse().map_err(|_| invalid(name, value))
 }
 
+fn duration(name: &str, value: &str) -> Result<Duration, TopologyError> {
+    parse(name, value).map(Duration::from_millis)
+}
+
+/// Reads `host:port`; `None` if the value is empty.
+fn address(name: &str, value: &str) -> Result<Option<(String, u16)>, TopologyError> {
+    let parts = value.rsplit_once(':').filter(|(host, _)| !host.is_empty());
+    match parts.and_then(|(host, port)| Some((host.trim_matches(['[', ']']).to_owned(), port.parse().ok()?)))
+    {
+        None if !value.is_empty() => Err(invalid(name, value)),
+        address => Ok(address),
+    }
+}
+
 /// Kafka's default for both emit intervals.
 const EMIT_INTERVAL_MS: i64 = 1000;
 const CACHE_SIZE_MAX: usize = 10 * 1024 * 1024;
@@ -139,9 +188,26 @@ impl StreamsConfig {
             keeps_headers: false,
             emit_interval_windows_ms: None,
             emit_interval_joins_ms: None,
+            unsaved_bytes_max: 16 << 20,
+            block_cache_bytes: 16 << 20,
+            metrics_listener: None,
+            application_server: None,
+            standby_replicas: None,
+            task_idle_ms_max: 0,
+            task_timeout: Duration::from_secs(300),
+            cleanup_delay: Duration::from_secs(600),
+            folder_age_max: None,
+            purge_interval: Duration::from_secs(30),
+            additional_retention_ms: 24 * 60 * 60 * 1000,
+            dsl_stores_in_memory: false,
+            topic_settings: BTreeMap::new(),
+            tags: BTreeMap::new(),
             client_settings: Vec::new(),
             deserialization: Handler::Fail,
             processing: Handler::Fail,
+            production: Handler::Fail,
+            restore_listener: None,
+            failure_handler: None,
             wrapper: None,
         }
     }
@@ -154,8 +220,10 @@ impl StreamsConfig {
             "bootstrap.servers" => value.clone_into(&mut self.bootstrap_servers),
             "client.id" => self.client_id = Some(value.to_owned()),
             "num.stream.threads" => self.stream_threads = parse(name, value)?,
-            "commit.interval.ms" => self.commit_interval = Some(Duration::from_millis(parse(name, value)?)),
-            "statestore.cache.max.bytes" => self.cache_size_max = parse(name, value)?,
+            "commit.interval.ms" => self.commit_interval = Some(duration(name, value)?),
+            "statestore.cache.max.bytes" | "cache.max.bytes.buffering" => {
+                self.cache_size_max = parse(name, value)?
+            }
             "state.dir" => self.state_dir = value.into(),
             "replication.factor" => self.replication_factor = parse(name, value)?,
             "topology.optimization" => self.optimization = value.parse()?,
@@ -175,7 +243,12 @@ impl StreamsConfig {
                     _ => return Err(invalid(name, value)),
                 }
             }
-            "deserialization.exception.handler" => self.deserialization = built_in(name, value)?,
+            "production.exception.handler" | "default.production.exception.handler" => {
+                self.production = built_in(name, value)?
+            }
+            "deserialization.exception.handler" | "default.deserialization.exception.handler" => {
+                self.deserialization = built_in(name, value)?
+            }
             "processing.exception.handler" => self.processing = built_in(name, value)?,
             "__emit.interval.ms.kstreams.windowed.aggregation__" => {
                 self.emit_interval_windows_ms = Some(parse(name, value)?);
@@ -183,7 +256,42 @@ impl StreamsConfig {
             "__emit.interval.ms.kstreams.outer.join.spurious.results.fix__" => {
                 self.emit_interval_joins_ms = Some(parse(name, value)?);
             }
-            _ => self.client_settings.push((name.to_owned(), value.to_owned())),
+            _ => self.set_for_runtime(name, value)?,
+        }
+        Ok(())
+    }
+
+    fn set_for_runtime(&mut self, name: &str, value: &str) -> Result<(), TopologyError> {
+        match name {
+            "statestore.uncommitted.max.bytes" => {
+                self.unsaved_bytes_max = usize::try_from(parse::<i64>(name, value)?).unwrap_or(usize::MAX)
+            }
+            "klamm.block.cache.bytes" => self.block_cache_bytes = parse(name, value)?,
+            "klamm.metrics.listener" => self.metrics_listener = address(name, value)?,
+            "application.server" => self.application_server = address(name, value)?,
+            "num.standby.replicas" => self.standby_replicas = Some(parse(name, value)?),
+            "max.task.idle.ms" => self.task_idle_ms_max = parse(name, value)?,
+            "task.timeout.ms" => self.task_timeout = duration(name, value)?,
+            "state.cleanup.delay.ms" => self.cleanup_delay = duration(name, value)?,
+            "state.cleanup.dir.max.age.ms" => {
+                self.folder_age_max =
+                    u64::try_from(parse::<i64>(name, value)?).ok().map(Duration::from_millis)
+            }
+            "repartition.purge.interval.ms" => self.purge_interval = duration(name, value)?,
+            "windowstore.changelog.additional.retention.ms" => {
+                self.additional_retention_ms = parse(name, value)?
+            }
+            "dsl.store.suppliers.class" | "default.dsl.store" => {
+                self.dsl_stores_in_memory =
+                    value == "in_memory" || value.ends_with("InMemoryDslStoreSuppliers")
+            }
+            "group.protocol" if value.eq_ignore_ascii_case("streams") => {}
+            "group.protocol" => return Err(invalid(name, value)),
+            _ => match (name.strip_prefix("topic."), name.strip_prefix("client.tag.")) {
+                (Some(setting), _) => drop(self.topic_settings.insert(setting.to_owned(), value.to_owned())),
+                (_, Some(tag)) => drop(self.tags.insert(tag.to_owned(), value.to_owned())),
+                _ => self.client_settings.push((name.to_owned(), value.to_owned())),
+            },
         }
         Ok(())
     }
@@ -196,6 +304,24 @@ impl StreamsConfig {
     /// Decides about records on which a processor fails.
     pub fn set_processing_handler(&mut self, handler: impl ErrorHandler + 'static) {
         self.processing = Handler::Own(Arc::new(handler));
+    }
+
+    /// Decides about records that a sink cannot serialize or that are refused, for example for their size.
+    pub fn set_production_handler(&mut self, handler: impl ErrorHandler + 'static) {
+        self.production = Handler::Own(Arc::new(handler));
+    }
+
+    /// Decides what follows when a stream thread fails or panics. By default the instance shuts down.
+    pub fn set_failure_handler(
+        &mut self,
+        handler: impl Fn(&StreamsError) -> FailureResponse + Send + Sync + 'static,
+    ) {
+        self.failure_handler = Some(Arc::new(handler));
+    }
+
+    /// Is called on the stream threads as stores of active and standby tasks are restored.
+    pub fn set_restore_listener(&mut self, listener: impl Fn(&RestoreEvent<'_>) + Send + Sync + 'static) {
+        self.restore_listener = Some(Arc::new(listener));
     }
 
     /// Is told the name of each processor when a topology is built.
@@ -227,6 +353,28 @@ impl StreamsConfig {
         self.handler(&self.processing)
     }
 
+    pub(crate) fn production_handler(&self) -> Arc<dyn ErrorHandler> {
+        self.handler(&self.production)
+    }
+
+    pub(crate) fn has_production_handler(&self) -> bool {
+        !matches!(self.production, Handler::Fail)
+    }
+
+    /// Returns whether a refused record does more than fail its thread.
+    pub(crate) fn handles_production_errors(&self) -> bool {
+        self.has_production_handler() || self.dead_letter_topic.is_some()
+    }
+
+    /// Returns whether a handler may want the source record of a change that a cache held back.
+    pub(crate) fn needs_source_bytes(&self) -> bool {
+        self.handles_production_errors() || matches!(self.processing, Handler::Own(_))
+    }
+
+    pub(crate) fn is_exactly_once(&self) -> bool {
+        self.processing_guarantee == ProcessingGuarantee::ExactlyOnce
+    }
+
     fn handler(&self, handler: &Handler) -> Arc<dyn ErrorHandler> {
         let dead_letter_topic = self.dead_letter_topic.clone();
         match handler {
@@ -243,7 +391,11 @@ fn built_in(name: &str, value: &str) -> Result<Handler, TopologyError> {
         Some("LogAndContinueExceptionHandler" | "LogAndContinueProcessingExceptionHandler") => {
             Ok(Handler::Continue)
         }
-        Some("LogAndFailExceptionHandler" | "LogAndFailProcessingExceptionHandler") => Ok(Handler::Fail),
+        Some(
+            "LogAndFailExceptionHandler"
+            | "LogAndFailProcessingExceptionHandler"
+            | "DefaultProductionExceptionHandler",
+        ) => Ok(Handler::Fail),
         _ => Err(invalid(name, value)),
     }
 }

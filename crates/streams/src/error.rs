@@ -131,6 +131,9 @@ pub enum OperatorError {
         /// The child it named.
         child: String,
     },
+    /// A partitioner needs the partition count of a topic that did not exist when the task started.
+    #[error("topic {0} has a partitioner but does not exist: create it before the application starts")]
+    UnknownSinkTopic(String),
     /// Stored bytes are damaged or of a newer version.
     #[error("{0}")]
     Corrupt(String),

@@ -9,6 +9,7 @@
 mod config;
 mod dsl;
 mod error;
+mod limits;
 mod operators;
 mod processor;
 mod record;
@@ -30,10 +31,13 @@ pub use self::processor::{
     WithStores, with_stores,
 };
 pub use self::record::{Header, Headers, Record};
-pub use self::runtime::{Counters, KafkaStreams, State, StoreReader, StreamsError};
+pub use self::runtime::{
+    Answer, Environment, FailureResponse, Instance, KeyMetadata, Metric, Position, QueryError, RestoreEvent,
+    RestoreStage, State, StoreQuery, StoreReader, Streams, StreamsError, TaskMetadata, TaskState,
+};
 pub use self::serde::*;
 pub use self::state::{
-    KeyValueStore, Scan, SessionStore, Stamped, StoreBuilder, StoreEntry, Table, TableError, Version,
+    KeyValueStore, Scan, SessionStore, Stamped, StoreBuilder, StoreEntry, TableError, Version,
     VersionedStore, WindowStore,
 };
 pub use self::task::{

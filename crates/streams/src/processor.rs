@@ -242,6 +242,16 @@ pub trait FixedKeyProcessor<K, V>: 'static {
         context: &FixedKeyContext<'_, K, Self::Value>,
     ) -> ProcessResult;
 
+    /// Handles a punctuation that this processor has scheduled. Forward only keys that this task has processed.
+    fn punctuate(
+        &mut self,
+        _id: PunctuationId,
+        _timestamp: i64,
+        _context: &ProcessorContext<'_, K, Self::Value>,
+    ) -> ProcessResult {
+        Ok(())
+    }
+
     /// Called once when the task ends.
     fn close(&mut self) {}
 }
@@ -290,6 +300,10 @@ impl<K: 'static, V: 'static, P: FixedKeyProcessor<K, V>> Node for FixedKeyNode<P
         let (key, timestamp, headers) = (record.key, record.timestamp, record.headers);
         let context = ProcessorContext::new(context.at(timestamp, headers));
         self.processor.process(record, &FixedKeyContext { context, key, headers, timestamp })
+    }
+
+    fn punctuate(&mut self, context: &Context<'_>, id: u64, timestamp: i64) -> ProcessResult {
+        self.processor.punctuate(PunctuationId(id), timestamp, &ProcessorContext::new(*context))
     }
 
     fn close(&mut self) {

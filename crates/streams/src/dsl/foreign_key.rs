@@ -161,7 +161,7 @@ impl<K: HasSerde + Clone, V: HasSerde> KTable<K, V> {
         let responses = Arc::new(ResponseSerde(other.value.clone().unwrap_or_else(V2::serde)));
         let response = (&*names.response_topic, &*names.response_sink, &*names.response_source);
         let to_asker: PartitionFn<K, Response<V2>> =
-            Arc::new(|record| record.value.and_then(|response| response.partition));
+            Arc::new(|record, _| record.value.and_then(|response| response.partition));
         let parents = [answered.id, announced.id];
         let responded = add_topic(&answered, &parents, response, (key.clone(), responses), Some(to_asker));
         let sources = responded.copartition(&[&self.place.sources]);

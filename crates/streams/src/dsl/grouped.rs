@@ -72,6 +72,11 @@ impl<K: 'static, V: 'static> KGroupedStream<K, V> {
         Self { place: self.place.named(name), ..self.clone() }
     }
 
+    /// Uses these serdes for the repartition topic, and the first for the keys of the aggregate's store.
+    pub fn with_serdes(&self, key: SharedSerde<K>, value: SharedSerde<V>) -> Self {
+        Self { key, value, ..self.clone() }
+    }
+
     /// Counts the records of each key. Those with null values do not count.
     pub fn count(&self, materialized: impl Into<Materialized<i64>>) -> KTable<K, i64> {
         let materialized = materialized.into();

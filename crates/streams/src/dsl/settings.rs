@@ -1,5 +1,6 @@
 //! What can be set on sources, sinks and stores.
 
+use std::collections::BTreeMap;
 use std::marker::PhantomData;
 use std::time::Duration;
 
@@ -94,6 +95,7 @@ pub struct Materialized<V> {
     pub(crate) in_memory: bool,
     pub(crate) cached: bool,
     pub(crate) logged: bool,
+    pub(crate) topic_settings: BTreeMap<String, String>,
     pub(crate) retention_ms: Option<i64>,
     pub(crate) history_ms: Option<i64>,
     /// Whether anything but the defaults was asked for. Kafka numbers names differently then.
@@ -109,6 +111,7 @@ pub fn unnamed<V>() -> Materialized<V> {
         in_memory: false,
         cached: true,
         logged: true,
+        topic_settings: BTreeMap::new(),
         retention_ms: None,
         history_ms: None,
         is_chosen: false,
@@ -158,6 +161,12 @@ impl<V> Materialized<V> {
     /// Keeps no changelog: the store is empty after a restart.
     pub fn without_changelog(self) -> Self {
         Self { logged: false, is_chosen: true, ..self }
+    }
+
+    /// Sets a setting of the changelog topic.
+    pub fn topic_setting(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
+        self.topic_settings.insert(name.into(), value.into());
+        Self { is_chosen: true, ..self }
     }
 
     /// Keeps windows for this long; at least for their size and grace period.

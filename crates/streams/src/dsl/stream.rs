@@ -8,7 +8,7 @@ use super::grouped::KGroupedStream;
 use super::place::Place;
 use super::settings::Produced;
 use crate::serde::{HasSerde, SharedSerde};
-use crate::task::SinkTopic;
+use crate::task::{Context, Flow, SinkTopic, stateless};
 
 /// A stream of records. See the module [`dsl`](crate::dsl) for the two forms of each operator.
 pub struct KStream<K, V> {
@@ -56,6 +56,11 @@ impl<K: 'static, V: 'static> KStream<K, V> {
         Self { place: self.place.named(name), ..self.clone() }
     }
 
+    /// Uses these serdes for the repartition topics, stores and sinks below, until an operator changes the types.
+    pub fn with_serdes(&self, key: SharedSerde<K>, value: SharedSerde<V>) -> Self {
+        Self { key: Some(key), value: Some(value), ..self.clone() }
+    }
+
     /// Keeps the records that match. A null value does not match.
     pub fn filter(&self, matches: impl Fn(Option<&K>, &V) -> bool + Send + Sync + 'static) -> Self {
         self.try_filter(move |key, value| Ok(value.is_some_and(|value| matches(key, value))))
@@ -75,7 +80,11 @@ impl<K: 'static, V: 'static> KStream<K, V> {
         K2: 'static,
         V2: 'static,
     {
-        self.flat_map(move |key, value| Some(map(key, value)))
+        let map = move |context: &Context<'_>, flow: Flow<'_>| {
+            let Some((key, value)) = flow.value().map(|value| map(flow.key(), value)) else { return Ok(()) };
+            context.forward(flow.with_key(Some(&key)).with_value(Some(&value)))
+        };
+        self.rekey("KSTREAM-MAP-", stateless(map))
     }
 
     /// Gives each record a new value. Null values stay null.

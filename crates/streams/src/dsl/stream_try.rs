@@ -57,7 +57,11 @@ impl<K: 'static, V: 'static> KStream<K, V> {
     }
 
     /// Adds a stateless operator that makes new keys and values.
-    fn rekey<K2: 'static, V2: 'static>(&self, prefix: &str, supplier: Supplier) -> KStream<K2, V2> {
+    pub(super) fn rekey<K2: 'static, V2: 'static>(
+        &self,
+        prefix: &str,
+        supplier: Supplier,
+    ) -> KStream<K2, V2> {
         let place = self.place.process(self.place.next(prefix), supplier, CHANGES_KEY());
         KStream::new(place, None, None, true)
     }

@@ -50,6 +50,7 @@ pub(crate) fn table_store<K: 'static, V: 'static>(
     store.is_of_dsl = true;
     store.in_memory = materialized.in_memory;
     store.logged = materialized.logged;
+    store.topic_settings.clone_from(&materialized.topic_settings);
     store.cached = materialized.cached && !store.is_versioned();
     (Arc::new(store), is_named)
 }

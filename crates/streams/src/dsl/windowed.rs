@@ -85,6 +85,7 @@ pub(crate) fn time_store<K: 'static, A: 'static>(
     store.emits_closed = emit == EmitStrategy::OnWindowClose;
     store.in_memory = materialized.in_memory;
     store.logged = materialized.logged;
+    store.topic_settings.clone_from(&materialized.topic_settings);
     store.cached = materialized.cached && emit == EmitStrategy::OnWindowUpdate;
     (Arc::new(store), error)
 }

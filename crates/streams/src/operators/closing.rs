@@ -3,18 +3,16 @@
 
 use crate::task::Context;
 
-/// An operator's own stream time, and up to where it has sent final results.
+/// An operator's own stream time, and when it next looks for final results.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Closing {
     observed: i64,
-    /// Windows that closed before have been sent.
-    sent: Option<i64>,
     next_look: i64,
 }
 
 impl Default for Closing {
     fn default() -> Self {
-        Self { observed: -1, sent: None, next_look: 0 }
+        Self { observed: -1, next_look: 0 }
     }
 }
 
@@ -27,16 +25,22 @@ impl Closing {
 
     /// Whether it is time to look for windows that have closed by `close_time`. Returns up to where
     /// they are already sent.
-    pub(crate) fn begin(&mut self, context: &Context<'_>, close_time: i64) -> Option<Option<i64>> {
+    pub(crate) fn begin(
+        &mut self,
+        context: &Context<'_>,
+        store: &str,
+        close_time: i64,
+    ) -> Option<Option<i64>> {
         let now = context.graph.wall_clock.get();
         if now < self.next_look {
             return None;
         }
         self.next_look = now + context.graph.config.emit_interval_windows_ms();
-        self.sent.is_none_or(|sent| sent < close_time).then_some(self.sent)
+        let sent = context.graph.emitted.borrow().get(store).copied();
+        sent.is_none_or(|sent| sent < close_time).then_some(sent)
     }
 
-    pub(crate) fn done(&mut self, close_time: i64) {
-        self.sent = Some(close_time);
+    pub(crate) fn done(context: &Context<'_>, store: &str, close_time: i64) {
+        context.graph.emitted.borrow_mut().insert(store.to_owned(), close_time);
     }
 }

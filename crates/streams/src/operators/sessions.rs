@@ -163,7 +163,7 @@ where
         rows: &Rows<K, A>,
         close_time: i64,
     ) -> ProcessResult {
-        let Some(last) = self.closing.begin(context, close_time) else {
+        let Some(last) = self.closing.begin(context, &self.store, close_time) else {
             return Ok(());
         };
         let (from, to) = (last.unwrap_or(0).max(0), close_time - 1);
@@ -174,7 +174,7 @@ where
             let windowed = Windowed { key: rows.key.deserialize(&found.key)?, window: found.window };
             rows.send(context, flow, &windowed, (Some(&rows.decode(&found.row)?), None))?;
         }
-        self.closing.done(close_time);
+        Closing::done(context, &self.store, close_time);
         Ok(())
     }
 }

@@ -240,7 +240,7 @@ where
         output: &WindowOutput<K, A>,
         close_time: i64,
     ) -> ProcessResult {
-        let Some(last) = self.closing.begin(context, close_time) else {
+        let Some(last) = self.closing.begin(context, &self.store, close_time) else {
             return Ok(());
         };
         let to = close_time - self.windows.difference_ms - 1;
@@ -251,7 +251,7 @@ where
         for found in window::fetch_all(&output.rows.slot, (from, to))? {
             output.forward_final(context, flow, &found)?;
         }
-        self.closing.done(close_time);
+        Closing::done(context, &self.store, close_time);
         Ok(())
     }
 }

@@ -89,7 +89,7 @@ where
         close_time: i64,
     ) -> ProcessResult {
         let size = self.windows.size_ms();
-        let Some(last) = self.closing.begin(context, close_time) else {
+        let Some(last) = self.closing.begin(context, &self.store, close_time) else {
             return Ok(());
         };
         let to = close_time - size;
@@ -103,7 +103,7 @@ where
         for found in window::fetch_all(&output.rows.slot, (from, to))? {
             output.forward_final(context, flow, &found)?;
         }
-        self.closing.done(close_time);
+        Closing::done(context, &self.store, close_time);
         Ok(())
     }
 }
@@ -130,8 +130,8 @@ where
             return Ok(());
         };
         let close_time = self.closing.observe(flow.timestamp) - self.windows.grace_ms();
-        let key_bytes = output.rows.key_bytes(key)?;
-        let mut result = Ok(());
+        let mut key_bytes = Vec::new();
+        let mut result = output.rows.key_bytes(key).map(|bytes| key_bytes = bytes).map_err(Into::into);
         for window in self.windows.windows_for(flow.timestamp) {
             if window.end <= close_time {
                 context.drop_record("its window is closed");

@@ -1,84 +1,126 @@
-//! Settings of the clients: those of Streams, then those that the application chose.
+//! Settings of the clients: Streams' defaults, then the application's, then those that Streams needs.
 
-use klamm_client::{AdminConfig, ConfigError, ConsumerConfig, ProducerConfig};
+use std::time::Duration;
 
-use crate::config::{ProcessingGuarantee, StreamsConfig};
+use klamm_client::{AutoOffsetReset, ConfigError, ConsumerConfig, IsolationLevel, ProducerConfig};
+
+use crate::config::StreamsConfig;
+
+const PREFIXES: &[&str] =
+    &["consumer.", "main.consumer.", "restore.consumer.", "global.consumer.", "producer."];
+
+/// Beginnings of the settings of Kafka Streams that have no meaning here: accepted with a warning.
+const WITHOUT_EFFECT: &[&str] = &[
+    "acceptable.recovery.lag",
+    "admin.",
+    "allow.os.group.write.access",
+    "buffered.records.per.partition",
+    "built.in.metrics.version",
+    "default.key.serde",
+    "default.value.serde",
+    "enable.transactional.statestores",
+    "log.summary.interval.ms",
+    "max.warmup.replicas",
+    "poll.ms",
+    "probing.rebalance.interval.ms",
+    "processing.exception.handler.global.enabled",
+    "rack.aware.assignment.",
+    "rocksdb.config.setter",
+    "task.assignor.class",
+    "upgrade.from",
+];
 
 impl StreamsConfig {
-    /// The application's settings for a client, by the prefixes that Kafka gives them.
-    fn chosen<'s>(&'s self, prefixes: &'s [&str], names: Vec<&'static str>) -> Vec<(&'s str, &'s str)> {
-        let plain = self.client_settings.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-        let general = plain.clone().filter(|(name, _)| names.contains(name));
-        let own = prefixes.iter().flat_map(|prefix| {
-            plain.clone().filter_map(move |(name, value)| Some((name.strip_prefix(prefix)?, value)))
-        });
-        general.chain(own).collect()
-    }
-
-    fn client_id(&self, role: &str) -> String {
-        format!("{}-{role}", self.client_id.as_ref().unwrap_or(&self.application_id))
-    }
-
-    fn isolation_level(&self) -> &'static str {
-        match self.processing_guarantee {
-            ProcessingGuarantee::AtLeastOnce => "read_uncommitted",
-            ProcessingGuarantee::ExactlyOnce => "read_committed",
+    /// Refuses settings that no client knows or accepts.
+    pub(super) fn check_clients(&self) -> Result<(), ConfigError> {
+        for (name, value) in &self.client_settings {
+            let starts = |prefixes: &[&str]| prefixes.iter().any(|prefix| name.starts_with(prefix));
+            if starts(WITHOUT_EFFECT) {
+                tracing::warn!(setting = name, "this setting has no effect");
+            } else if !starts(PREFIXES) && !ConsumerConfig::names().contains(&name.as_str()) {
+                ProducerConfig::default().set(name, value)?;
+            }
         }
+        ["main", "restore", "global"].iter().try_for_each(|role| self.consumer("", role)?.validate())?;
+        let producer = self.producer("", "id")?;
+        if self.is_exactly_once() && self.commit_every().as_millis() > producer.transaction_timeout_ms as u128
+        {
+            return Err(ConfigError::Conflict {
+                name: "commit.interval.ms",
+                other: "transaction.timeout.ms",
+                reason: "every transaction would time out before its commit",
+            });
+        }
+        producer.validate()
     }
 
-    /// The consumer of a stream thread, a member of the application's group.
-    pub(super) fn main_consumer(&self, thread: usize) -> Result<ConsumerConfig, ConfigError> {
+    pub(super) fn commit_every(&self) -> Duration {
+        self.commit_interval.unwrap_or(Duration::from_millis(if self.is_exactly_once() {
+            100
+        } else {
+            30_000
+        }))
+    }
+
+    /// Gives a client the plain settings that it knows, then those under each prefix.
+    fn apply(
+        &self,
+        prefixes: &[&str],
+        mut set: impl FnMut(&str, &str) -> Result<(), ConfigError>,
+    ) -> Result<(), ConfigError> {
+        for (name, value) in &self.client_settings {
+            match set(name, value) {
+                Ok(()) | Err(ConfigError::Unknown { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        for prefix in prefixes {
+            for (name, value) in &self.client_settings {
+                name.strip_prefix(prefix).map_or(Ok(()), |name| set(name, value))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the settings that the application chose for the `main`, `restore` or `global` consumer.
+    pub(super) fn chosen_consumer(&self, role: &str) -> Result<ConsumerConfig, ConfigError> {
         let mut config = ConsumerConfig::new(&self.bootstrap_servers)?;
-        let client_id = self.client_id(&format!("StreamThread-{thread}-consumer"));
-        let own = [
-            ("client.id", client_id.as_str()),
-            ("auto.offset.reset", "earliest"),
-            ("isolation.level", self.isolation_level()),
-        ];
-        let chosen = self.chosen(&["consumer.", "main.consumer."], ConsumerConfig::names());
-        own.into_iter().chain(chosen).try_for_each(|(name, value)| config.set(name, value))?;
-        // The range assignor gives one member the same partitions of all topics, which tasks rely
-        // on.
-        let fixed = [
-            ("group.id", self.application_id.as_str()),
-            ("enable.auto.commit", "false"),
-            ("partition.assignment.strategy", "range"),
-        ];
-        fixed.into_iter().try_for_each(|(name, value)| config.set(name, value))?;
+        config.auto_offset_reset = AutoOffsetReset::Earliest;
+        // A partition that is added or resumed waits for the fetch that is under way.
+        config.fetch_max_wait_ms = 100;
+        config.max_partition_fetch_bytes = 256 << 10;
+        config.client.default_api_timeout_ms = self.task_timeout.as_millis() as u64;
+        self.apply(&["consumer.", &format!("{role}.consumer.")], |name, value| config.set(name, value))?;
         Ok(config)
     }
 
-    /// A consumer without a group that reads whole topics: changelogs, and topics of global tables.
-    pub(super) fn reading_consumer(&self, role: &str) -> Result<ConsumerConfig, ConfigError> {
-        let mut config = ConsumerConfig::new(&self.bootstrap_servers)?;
-        let client_id = self.client_id(role);
-        let prefix = if role.starts_with("global") { "global.consumer." } else { "restore.consumer." };
-        let prefixes = ["consumer.", prefix];
-        let chosen = self.chosen(&prefixes, ConsumerConfig::names());
-        let fixed = [
-            ("client.id", client_id.as_str()),
-            ("isolation.level", self.isolation_level()),
-            ("auto.offset.reset", "earliest"),
-            ("enable.auto.commit", "false"),
-            ("enable.partition.eof", "true"),
-        ];
-        chosen.into_iter().chain(fixed).try_for_each(|(name, value)| config.set(name, value))?;
+    /// Returns a consumer's settings. It joins no group, and leaves offset resets to its thread.
+    pub(super) fn consumer(&self, thread: &str, role: &str) -> Result<ConsumerConfig, ConfigError> {
+        let mut config = self.chosen_consumer(role)?;
+        config.client.client_id =
+            if role == "main" { format!("{thread}-consumer") } else { format!("{thread}-{role}-consumer") };
+        (config.group_id, config.group_instance_id) = (None, None);
+        (config.enable_auto_commit, config.allow_auto_create_topics) = (false, false);
+        (config.enable_partition_eof, config.auto_offset_reset) = (true, AutoOffsetReset::None);
+        if self.is_exactly_once() {
+            config.isolation_level = IsolationLevel::ReadCommitted;
+        }
         Ok(config)
     }
 
-    pub(super) fn producer(&self, thread: usize) -> Result<ProducerConfig, ConfigError> {
+    pub(super) fn producer(
+        &self,
+        thread: &str,
+        transactional_id: &str,
+    ) -> Result<ProducerConfig, ConfigError> {
         let mut config = ProducerConfig::new(&self.bootstrap_servers)?;
-        let client_id = self.client_id(&format!("StreamThread-{thread}-producer"));
-        let own = [("client.id", client_id.as_str()), ("linger.ms", "100")];
-        let chosen = self.chosen(&["producer."], ProducerConfig::names());
-        own.into_iter().chain(chosen).try_for_each(|(name, value)| config.set(name, value))?;
-        Ok(config)
-    }
-
-    pub(super) fn admin(&self) -> Result<AdminConfig, ConfigError> {
-        let mut config = AdminConfig::new(&self.bootstrap_servers)?;
-        let chosen = self.chosen(&["admin."], AdminConfig::names());
-        chosen.into_iter().try_for_each(|(name, value)| config.set(name, value))?;
+        (config.linger_ms, config.batch_size, config.buffer_memory) = (100, 64 << 10, 4 << 20);
+        config.transaction_timeout_ms = 10_000;
+        let patience_ms = i32::try_from(self.task_timeout.as_millis()).unwrap_or(i32::MAX);
+        config.delivery_timeout_ms = config.delivery_timeout_ms.max(patience_ms.into());
+        self.apply(&["producer."], |name, value| config.set(name, value))?;
+        config.client.client_id = format!("{thread}-producer");
+        config.transactional_id = self.is_exactly_once().then(|| transactional_id.to_owned());
         Ok(config)
     }
 }

@@ -1,24 +1,22 @@
-//! Why an application ended.
+//! Errors of a running application, and which of them a thread recovers from by itself.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use klamm_client::{
-    AdminError, CommitError, ConfigError, ConsumeError, CorruptBatch, DeliveryError, RecordError, Refusal,
-    SendError,
+    AdminError, ConfigError, ConsumeError, DeliveryError, ErrorCode, RecordError, SendError, TransactionError,
 };
 
-use crate::error::{TaskError, TopologyError};
+use crate::error::{OperatorError, TaskError, TopologyError};
 use crate::state::TableError;
 
 /// Why an application ended, or could not start.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum StreamsError {
     /// The topology cannot run like this.
     #[error(transparent)]
     Topology(#[from] TopologyError),
-    /// `processing.guarantee=exactly_once_v2` needs transactions.
-    #[error("processing.guarantee can only be at_least_once: the producer has no transactions yet")]
-    NoTransactions,
     /// A setting of a client cannot be used.
     #[error(transparent)]
     Config(#[from] ConfigError),
@@ -26,35 +24,31 @@ pub enum StreamsError {
     #[error(transparent)]
     Task(#[from] TaskError),
     /// A topic that the topology reads does not exist.
-    #[error("source topic {0} does not exist: create it before the application starts")]
-    MissingTopic(String),
-    /// An internal topic has another number of partitions than the topology needs.
-    #[error("internal topic {topic} has {found} partitions, but {needed} are needed: reset the application")]
-    PartitionCount {
-        /// The topic.
-        topic: String,
-        /// Its partitions.
-        found: i32,
-        /// What the topology needs.
-        needed: i32,
-    },
-    /// An internal topic cannot be created.
-    #[error("internal topic {topic} cannot be created: {refusal}")]
-    InternalTopic {
-        /// The topic.
-        topic: String,
-        /// The cluster's answer.
-        refusal: Refusal,
-    },
-    /// Topics cannot be looked up.
+    #[error("{0} Create them before the application starts")]
+    MissingTopics(String),
+    /// Topics do not have the partition counts that the topology needs.
+    #[error(
+        "{0} Give joined topics the same number of partitions; `klamm streams reset` deletes internal topics"
+    )]
+    PartitionCount(String),
+    /// The coordinator has not created the internal topics within `task.timeout.ms`.
+    #[error("{0} Check replication.factor and the application's right to create topics")]
+    InternalTopics(String),
+    /// The coordinator does not accept the application as a member.
+    #[error("cannot join the streams group: {0}{hint}", hint = join_hint(.0))]
+    Join(AdminError),
+    /// The thread's tasks may have gone to other members before it could commit.
+    #[error("the stream thread is fenced from its group")]
+    Fenced,
+    /// Another instance failed and answered with [`FailureResponse::ShutDownApplication`].
+    #[error("{0}")]
+    ShutdownRequested(String),
+    /// Topics or offsets cannot be looked up or committed.
     #[error(transparent)]
     Admin(#[from] AdminError),
     /// Records cannot be read.
     #[error(transparent)]
     Consume(#[from] ConsumeError),
-    /// A batch is damaged.
-    #[error(transparent)]
-    Corrupt(#[from] CorruptBatch),
     /// A record is damaged.
     #[error(transparent)]
     Record(#[from] RecordError),
@@ -64,24 +58,92 @@ pub enum StreamsError {
     /// A record was not acknowledged.
     #[error(transparent)]
     Delivery(#[from] DeliveryError),
-    /// Offsets cannot be committed.
-    #[error("offsets cannot be committed: {0}")]
-    Commit(#[from] CommitError),
-    /// The folder of the stores cannot be opened.
-    #[error("stores in {} cannot be opened, perhaps since another instance has them: {source}", folder.display())]
-    StateDir {
-        /// The folder.
-        folder: PathBuf,
-        /// What the database says.
-        source: TableError,
-    },
+    /// A transaction failed.
+    #[error(transparent)]
+    Transaction(#[from] TransactionError),
+    /// Another instance uses the state directory.
+    #[error("{} is in use by another instance: give each instance its own state.dir", .0.display())]
+    StateDirLocked(PathBuf),
     /// A store on disk failed.
     #[error(transparent)]
     Store(#[from] TableError),
+    /// A changelog record cannot be put into its store.
+    #[error("a store cannot be restored: {0}")]
+    Restore(#[from] OperatorError),
+    /// The address of `klamm.metrics.listener` cannot be used.
+    #[error("cannot listen on klamm.metrics.listener: {0}")]
+    MetricsListener(std::io::Error),
     /// A thread cannot be started.
     #[error("a stream thread cannot be started: {0}")]
     Thread(std::io::Error),
-    /// A thread ended in a panic.
-    #[error("a stream thread panicked")]
-    Panicked,
+    /// The brokers did not answer while the application was closing.
+    #[error("closed after {0:?} without a last commit; the next start repeats the uncommitted work")]
+    CloseTimedOut(Duration),
+    /// A processor panicked.
+    #[error("a stream thread panicked: {0}")]
+    Panicked(String),
+}
+
+/// The reaction to a stream thread that has failed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum FailureResponse {
+    /// Start a new thread, which continues from the last commit.
+    ReplaceThread,
+    /// Stop this instance.
+    #[default]
+    ShutDownInstance,
+    /// Stop all instances.
+    ShutDownApplication,
+}
+
+fn join_hint(error: &AdminError) -> &'static str {
+    match error {
+        AdminError::Refused { refusal, .. } if refusal.code == ErrorCode::INVALID_REQUEST => {
+            "; if the topology's topics have changed, stop all instances and run `klamm streams reset --topology-only`"
+        }
+        AdminError::Request(klamm_client::RequestError::Unsupported { .. }) => {
+            "; Streams needs Klamm or Apache Kafka 4.2 or newer"
+        }
+        _ => "",
+    }
+}
+
+impl StreamsError {
+    /// Returns whether it helps to discard uncommitted work and continue from the last commit.
+    pub(super) fn is_recoverable(&self) -> bool {
+        match self {
+            Self::Admin(AdminError::Request(error))
+            | Self::Consume(ConsumeError::Request(error))
+            | Self::Send(SendError::Lookup { source: error, .. })
+            | Self::Transaction(TransactionError::Request(error)) => error.is_retriable(),
+            Self::Admin(AdminError::Refused { refusal, .. }) => is_passing(refusal.code),
+            Self::Delivery(DeliveryError::Refused { code, .. })
+            | Self::Transaction(TransactionError::Refused { code }) => is_passing(*code),
+            Self::Fenced
+            | Self::Send(SendError::BufferFull { .. } | SendError::NoTransaction { .. })
+            | Self::Delivery(DeliveryError::TimedOut { .. } | DeliveryError::Aborted)
+            | Self::Transaction(TransactionError::Fenced | TransactionError::MustAbort { .. }) => true,
+            _ => false,
+        }
+    }
+}
+
+/// Returns whether the code tells of a broker's trouble, or of a producer or member that was fenced.
+fn is_passing(code: ErrorCode) -> bool {
+    code.is_retriable()
+        || matches!(
+            code,
+            ErrorCode::PRODUCER_FENCED
+                | ErrorCode::INVALID_PRODUCER_EPOCH
+                | ErrorCode::INVALID_PRODUCER_ID_MAPPING
+                | ErrorCode::INVALID_TXN_STATE
+                | ErrorCode::TRANSACTION_ABORTABLE
+                | ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER
+                | ErrorCode::UNKNOWN_PRODUCER_ID
+                | ErrorCode::UNKNOWN_MEMBER_ID
+                | ErrorCode::ILLEGAL_GENERATION
+                | ErrorCode::STALE_MEMBER_EPOCH
+                | ErrorCode::FENCED_MEMBER_EPOCH
+                | ErrorCode::GROUP_ID_NOT_FOUND
+        )
 }

@@ -1,75 +1,96 @@
-//! Global stores: each stream thread reads their topics whole, and goes on reading.
+//! Global stores: each stream thread reads their topics from the start, and goes on reading.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use klamm_client::{Consumer, Event, StartAt, TopicPartition};
+use klamm_client::{AdminError, ConsumeError, Consumer, ErrorCode, Event, StartAt, TopicPartition};
 
 use super::StreamsError;
-use super::plan::Plan;
-use super::restore::raw_records;
-use super::thread::{Setup, now_ms};
+use super::active::raw_record;
+use super::application::Application;
 use crate::state::StoreSlot;
-use crate::task::{Task, TaskId};
-use crate::topology::InMemory;
+use crate::task::{Task, TaskGraph, TaskId};
 
 #[derive(Default)]
 pub(super) struct Globals {
     pub stores: Vec<Rc<StoreSlot>>,
     reading: Option<(Consumer, Task)>,
+    /// Partitions whose end has never been reached.
+    loading: BTreeSet<TopicPartition>,
 }
 
 impl Globals {
-    /// Reads the topics up to their ends.
-    pub(super) async fn load(setup: &Setup, plan: &Plan) -> Result<Self, StreamsError> {
-        if plan.global_topics.is_empty() {
+    pub(super) async fn open(application: &Application, thread: usize) -> Result<Self, StreamsError> {
+        let Application { topology, config, environment, .. } = application;
+        let stores = topology.make_global_stores(config);
+        if stores.is_empty() {
             return Ok(Self::default());
         }
-        let stores = setup.topology.make_global_stores(&setup.config, &InMemory)?;
-        let members = setup.topology.global_members();
-        let id = TaskId::GLOBAL;
-        let mut task =
-            setup.topology.make_task(&members, id, &setup.config, (&stores, now_ms()), &InMemory)?;
-        let mut consumer = Consumer::new(setup.config.reading_consumer("global-consumer")?)?;
-        let count = |topic: &String| plan.partitions.get(topic).copied().unwrap_or(0);
-        let partitions = plan
-            .global_topics
-            .iter()
-            .flat_map(|topic| (0..count(topic)).map(move |partition| TopicPartition::new(topic, partition)));
-        let mut open: BTreeSet<_> = partitions.collect();
-        consumer.assign(open.iter().map(|partition| (partition.clone(), StartAt::Earliest)))?;
-        while !open.is_empty() {
-            if let Some(ended) = handle(&mut task, consumer.next().await?)? {
-                open.remove(&ended);
-            }
+        for store in &stores {
+            let folder = application.dir.folder(format!("global-{thread}"), store, config);
+            folder.map_or(Ok(()), |folder| store.attach(folder, None))?;
         }
-        Ok(Self { stores, reading: Some((consumer, task)) })
+        let consumer = environment.consumer(config.consumer(&application.thread_name(thread), "global")?)?;
+        let mut loading = BTreeSet::new();
+        for name in topology.global_stores.iter().map(|store| &store.topic) {
+            let topic = consumer.topic(name).await.map_err(|error| match error {
+                AdminError::Refused { refusal, .. }
+                    if refusal.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION =>
+                {
+                    StreamsError::MissingTopics(format!("Topics of global stores are missing: {name}."))
+                }
+                error => error.into(),
+            })?;
+            loading
+                .extend(topic.partitions.iter().map(|partition| TopicPartition::new(name, partition.index)));
+        }
+        consumer.assign(loading.iter().map(|partition| (partition.clone(), StartAt::Earliest)))?;
+        let graph = TaskGraph::new(TaskId::GLOBAL, config, &stores, &stores, environment.now_ms());
+        let task = topology.make_task(&topology.global_members(), graph)?;
+        Ok(Self { stores, reading: Some((consumer, task)), loading })
     }
 
-    /// Takes in what has come since.
-    pub(super) fn update(&mut self) -> Result<(), StreamsError> {
-        if let Some((consumer, task)) = &mut self.reading {
-            while let Some(event) = consumer.try_next() {
-                handle(task, event?)?;
-            }
+    pub(super) fn is_loaded(&self) -> bool {
+        self.loading.is_empty()
+    }
+
+    /// Waits for the next event; never returns if there are no global stores.
+    pub(super) async fn next(&mut self) -> Result<Event, ConsumeError> {
+        match &mut self.reading {
+            Some((consumer, _)) => consumer.next().await,
+            None => std::future::pending().await,
+        }
+    }
+
+    /// Takes in the records that have been fetched.
+    pub(super) fn update(&mut self, now_ms: i64) -> Result<(), StreamsError> {
+        while let Some(event) = self.reading.as_mut().and_then(|(consumer, _)| consumer.try_next()) {
+            self.handle(event, now_ms)?;
         }
         Ok(())
     }
-}
 
-/// Handles an event; returns the partition whose end is reached.
-fn handle(task: &mut Task, event: Event) -> Result<Option<TopicPartition>, StreamsError> {
-    match event {
-        Event::Records(records) => {
-            for record in raw_records(&records) {
-                task.add(record?)?;
-                task.process(now_ms())?;
+    pub(super) fn handle(
+        &mut self,
+        event: Result<Event, ConsumeError>,
+        now_ms: i64,
+    ) -> Result<(), StreamsError> {
+        let Some((consumer, task)) = &mut self.reading else { return Ok(()) };
+        match event {
+            Ok(Event::Records(records)) => {
+                for record in &records {
+                    task.add(raw_record(records.partition(), record?))?;
+                    task.process(now_ms)?;
+                }
+                task.prepare_commit()?;
+                // Every thread would send the same dead letters, so none does, as in Kafka.
+                task.take_outputs();
             }
-            task.prepare_commit()?;
-            task.take_outputs();
-            Ok(None)
+            Ok(Event::EndOfPartition { partition, .. }) => drop(self.loading.remove(&partition)),
+            Ok(_) => {}
+            Err(ConsumeError::NoOffset { partition }) => consumer.seek(&partition, StartAt::Earliest)?,
+            Err(error) => return Err(error.into()),
         }
-        Event::EndOfPartition { partition, .. } => Ok(Some(partition)),
-        Event::Assigned(_) | Event::Revoked(_) | Event::Lost(_) => Ok(None),
+        Ok(())
     }
 }

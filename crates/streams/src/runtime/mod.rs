@@ -1,141 +1,215 @@
-//! Runs a topology against a cluster.
+//! Runs a topology against a cluster, as a member of a streams group (KIP-1071).
 //!
-//! Each stream thread owns its tasks, its stores, a consumer and a producer. It reads a batch, runs
-//! the tasks, sends what they gave, and commits offsets after everything before them is
-//! acknowledged: with at-least-once, nothing is lost and some records may be processed again after
-//! a failure. No lock is taken for a record.
-//!
-//! Topics of one sub-topology are read by one consumer per partition number, so topics that are
-//! joined or aggregated together need the same number of partitions.
+//! The coordinator creates the internal topics and assigns the tasks. [`thread`] has a stream thread's
+//! loop and its promises; [`application`] is all that threads share.
 
+mod active;
+mod application;
+mod background;
 mod clients;
-mod commit;
-#[cfg(feature = "fjall")]
-mod disk;
+mod environment;
 mod error;
 mod globals;
+mod lookup;
+mod metrics;
 mod plan;
-mod purge;
 mod queries;
 mod restore;
 mod sender;
-mod status;
-mod storage;
-mod tasks;
+mod state_dir;
 mod thread;
 
+use std::net::SocketAddr;
 use std::sync::Arc;
-use std::thread::JoinHandle;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
-use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::watch;
 
-pub use self::error::StreamsError;
-pub use self::queries::StoreReader;
-use self::status::Status;
-pub use self::status::{Counters, State};
-use self::storage::Storage;
-use self::thread::{Command, Setup};
-use crate::config::{ProcessingGuarantee, StreamsConfig};
+pub use self::application::State;
+use self::application::{Application, Board};
+pub use self::environment::Environment;
+use self::environment::System;
+pub use self::error::{FailureResponse, StreamsError};
+pub use self::metrics::{Metric, TaskMetadata, TaskState};
+pub use self::queries::{Answer, Instance, KeyMetadata, Position, QueryError, StoreQuery, StoreReader};
+pub use self::restore::{RestoreEvent, RestoreStage};
+use self::state_dir::StateDir;
+use crate::config::StreamsConfig;
+use crate::limits::CLOSE_PATIENCE;
+use crate::serde::Uuid;
 use crate::topology::Topology;
 
-/// A running application.
+/// A running instance of an application. It works on threads of its own, and closes in the background
+/// when it is dropped.
 ///
 /// ```no_run
-/// use klamm_streams::{KafkaStreams, StreamsBuilder, StreamsConfig};
+/// use klamm_streams::{Streams, StreamsBuilder, StreamsConfig};
 ///
+/// # async fn run() -> Result<(), klamm_streams::BoxError> {
 /// let builder = StreamsBuilder::new();
 /// builder.stream::<String, String>("lines").map_values(|line| line.to_uppercase()).to("loud");
-/// let streams = KafkaStreams::start(builder.build()?, StreamsConfig::new("shout", "localhost:9092"))?;
-/// streams.run_until_interrupted()?;
-/// # Ok::<_, klamm_streams::BoxError>(())
+/// let streams = Streams::start(builder.build()?, StreamsConfig::new("shout", "localhost:9092")).await?;
+/// streams.run_until_interrupted().await?;
+/// # Ok(())
+/// # }
 /// ```
-pub struct KafkaStreams {
-    status: Arc<Status>,
-    commands: Vec<UnboundedSender<Command>>,
-    threads: Vec<JoinHandle<()>>,
+#[must_use = "the instance closes when it is dropped; call `run_until_interrupted` to keep it running"]
+pub struct Streams {
+    application: Arc<Application>,
+    metrics_address: Option<SocketAddr>,
 }
 
-impl KafkaStreams {
-    /// Starts the stream threads. Source topics must exist; internal ones are created.
-    pub fn start(topology: Topology, config: StreamsConfig) -> Result<Self, StreamsError> {
-        if config.processing_guarantee == ProcessingGuarantee::ExactlyOnce {
-            return Err(StreamsError::NoTransactions);
-        }
-        let status = Arc::new(Status::default());
-        let threads = config.stream_threads.max(1);
-        let setup = Arc::new(Setup {
-            topology,
-            storage: Storage::open(&config)?,
-            config: Arc::new(config),
-            status: status.clone(),
-        });
-        let mut streams = Self { status, commands: Vec::new(), threads: Vec::new() };
-        for number in 1..=threads {
-            let (commands, received) = unbounded_channel();
-            let setup = setup.clone();
-            let name = format!("{}-StreamThread-{number}", setup.config.application_id);
-            let thread = std::thread::Builder::new().name(name);
-            let thread = thread.spawn(move || thread::run(&setup, number, received));
-            streams.commands.push(commands);
-            streams.threads.push(thread.map_err(StreamsError::Thread)?);
+impl Streams {
+    /// Starts an instance and waits until it is [`State::Running`].
+    pub async fn start(topology: Topology, config: StreamsConfig) -> Result<Self, StreamsError> {
+        let streams = Self::spawn(topology, config)?;
+        if streams.application.wait_for(|state| state == State::Running).await.has_ended() {
+            streams.wait().await?;
         }
         Ok(streams)
     }
 
-    /// What the application is doing.
-    pub fn state(&self) -> State {
-        self.status.state()
-    }
-
-    /// Waits until the threads process records, or have failed.
-    pub fn wait_until_running(&self) -> State {
-        self.status.wait(|state| state != State::Starting)
-    }
-
-    /// What the application has done so far.
-    pub fn counters(&self) -> Counters {
-        self.status.counters()
-    }
-
-    /// Waits until the application ends, by an error or by [`KafkaStreams::close`] elsewhere.
-    pub fn wait(self) -> Result<(), StreamsError> {
-        self.status.wait(|state| matches!(state, State::Stopped | State::Failed));
-        self.close()
-    }
-
-    /// Runs until Ctrl-C, then closes.
-    pub fn run_until_interrupted(self) -> Result<(), StreamsError> {
-        let status = self.status.clone();
-        // The thread lives as long as the process if nobody presses Ctrl-C.
-        std::thread::spawn(move || {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-            if runtime.is_ok_and(|runtime| runtime.block_on(tokio::signal::ctrl_c()).is_ok()) {
-                status.stop();
-            }
-        });
-        self.wait()
-    }
-
-    /// Commits, leaves the group and ends the threads.
-    pub fn close(mut self) -> Result<(), StreamsError> {
-        self.stop();
-        self.status.take_error().map_or(Ok(()), Err)
-    }
-
-    fn stop(&mut self) {
-        // A thread that has ended takes no commands any more.
-        self.commands.iter().for_each(|commands| drop(commands.send(Command::Stop)));
-        for thread in self.threads.drain(..) {
-            if thread.join().is_err() {
-                self.status.fail(StreamsError::Panicked);
-            }
+    /// Starts an instance and returns at once. It needs no async runtime.
+    pub fn spawn(topology: Topology, config: StreamsConfig) -> Result<Self, StreamsError> {
+        let application = Application::new(topology, config, Arc::new(System))?;
+        let streams = Self { metrics_address: background::start(&application)?, application };
+        for _ in 0..streams.application.config.stream_threads.max(1) {
+            streams.add_thread();
         }
-        self.status.stop();
+        Ok(streams)
+    }
+
+    /// Makes an instance whose one stream thread is the returned future, for the caller's tokio runtime.
+    /// It starts no thread and serves no metrics, and is as deterministic as its environment.
+    pub fn on_this_thread(
+        topology: Topology,
+        config: StreamsConfig,
+        environment: Arc<dyn Environment>,
+    ) -> Result<(Self, impl Future<Output = ()>), StreamsError> {
+        let application = Application::new(topology, config, environment)?;
+        let orders = application.change(Board::enlist).expect("a new instance is not closing");
+        let thread = thread::run(application.clone(), orders);
+        Ok((Self { application, metrics_address: None }, thread))
+    }
+
+    /// Deletes the local stores of an instance that is not running; its next start restores them.
+    pub fn clean_up(config: &StreamsConfig) -> Result<(), StreamsError> {
+        let dir = StateDir::open(config, Uuid(System.random()))?;
+        let removed = dir.remove_unused(Duration::ZERO);
+        dir.unlock();
+        Ok(removed?)
+    }
+
+    /// Starts another stream thread. Returns its name; `None` if the instance is closing.
+    pub fn add_thread(&self) -> Option<String> {
+        let orders = self.application.change(Board::enlist)?;
+        let (application, number) = (self.application.clone(), orders.number);
+        let fail = move |application: &Application, error| {
+            application.change(|board| board.dismiss(number, Err(StreamsError::Thread(error))));
+        };
+        let work = move || match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+            Ok(runtime) => runtime.block_on(thread::run(application, orders)),
+            Err(error) => fail(&application, error),
+        };
+        let spawned = std::thread::Builder::new().name(format!("StreamThread-{number}")).spawn(work);
+        spawned.map_err(|error| fail(&self.application, error)).ok()?;
+        Some(self.application.thread_name(number))
+    }
+
+    /// Lets one stream thread commit and leave, and waits for it. Returns its name; `None` if there is none.
+    pub async fn remove_thread(&self) -> Option<String> {
+        let (number, questions) = self.application.change(|board| {
+            let (number, thread) = board.threads.iter_mut().rfind(|(_, thread)| thread.stop.is_some())?;
+            thread.stop(CLOSE_PATIENCE);
+            Some((*number, thread.questions.clone()))
+        })?;
+        questions.closed().await;
+        Some(self.application.thread_name(number))
+    }
+
+    /// Returns the instance's state.
+    pub fn state(&self) -> State {
+        *self.application.state.borrow()
+    }
+
+    /// Returns a channel that always holds the instance's latest state.
+    pub fn watch_state(&self) -> watch::Receiver<State> {
+        self.application.state.subscribe()
+    }
+
+    /// Stops processing and punctuating. The instance keeps its tasks, commits, restores and answers queries.
+    pub fn pause(&self) {
+        self.application.is_paused.store(true, Ordering::Relaxed);
+    }
+
+    /// Continues after [`Streams::pause`].
+    pub fn resume(&self) {
+        self.application.is_paused.store(false, Ordering::Relaxed);
+    }
+
+    /// Returns whether the instance is paused.
+    pub fn is_paused(&self) -> bool {
+        self.application.is_paused.load(Ordering::Relaxed)
+    }
+
+    /// Returns a handle for queries of a store, which can be cloned and sent to other threads.
+    pub fn store<K: Send + Sync + 'static, V: Send + 'static>(&self, name: &str) -> StoreQuery<K, V> {
+        StoreQuery::new(self.application.clone(), name)
+    }
+
+    /// Returns the tasks of this instance with the lag of their stores.
+    pub fn tasks(&self) -> Vec<TaskMetadata> {
+        self.application.read(|board| board.threads.values().flat_map(|it| it.report.tasks.clone()).collect())
+    }
+
+    /// Returns the metrics, as the threads last published them.
+    pub fn metrics(&self) -> Vec<Metric> {
+        self.application.metrics()
+    }
+
+    /// Returns the metrics in Prometheus' text format, for an HTTP server of the application's own.
+    pub fn prometheus_metrics(&self) -> String {
+        metrics::exposition(&self.metrics())
+    }
+
+    /// Returns the address at which `klamm.metrics.listener` is served.
+    pub fn metrics_address(&self) -> Option<SocketAddr> {
+        self.metrics_address
+    }
+
+    /// Waits until the instance has ended. The first caller gets the error that ended it.
+    pub async fn wait(&self) -> Result<(), StreamsError> {
+        self.application.wait_for(State::has_ended).await;
+        self.application.change(|board| board.error.take()).map_or(Ok(()), Err)
+    }
+
+    /// Runs until SIGINT or SIGTERM, then closes. Must be called within a tokio runtime.
+    pub async fn run_until_interrupted(&self) -> Result<(), StreamsError> {
+        let mut terminate = signal(SignalKind::terminate()).map_err(StreamsError::Thread)?;
+        tokio::select! {
+            result = self.wait() => return result,
+            _ = tokio::signal::ctrl_c() => {}
+            _ = terminate.recv() => {}
+        }
+        self.close().await
+    }
+
+    /// Commits, saves the stores, leaves the group and ends the threads. Waits up to 30 s for brokers.
+    pub async fn close(&self) -> Result<(), StreamsError> {
+        self.close_within(CLOSE_PATIENCE).await
+    }
+
+    /// Closes, and gives up on the brokers after this time. A processor that blocks is still waited for.
+    pub async fn close_within(&self, patience: Duration) -> Result<(), StreamsError> {
+        self.application.change(|board| board.close(patience));
+        self.wait().await
     }
 }
 
-impl Drop for KafkaStreams {
+impl Drop for Streams {
     fn drop(&mut self) {
-        self.stop();
+        self.application.change(|board| board.close(CLOSE_PATIENCE));
     }
 }

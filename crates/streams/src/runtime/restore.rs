@@ -1,99 +1,197 @@
-//! Reads changelogs into the stores of new tasks.
+//! Reads changelogs into stores: of active tasks until they have caught up, of standbys for ever.
 
 use std::collections::BTreeMap;
+use std::rc::Rc;
 use std::sync::Arc;
 
-use klamm_client::{Consumer, ConsumerConfig, Event, Records, StartAt, TopicPartition};
+use klamm_client::{ConsumeError, Consumer, Event, Records, StartAt, TopicPartition};
 
 use super::StreamsError;
-use super::plan::Plan;
-use super::status::{Status, count};
-use super::storage::Storage;
-use super::tasks::Tasks;
-use crate::record::{Header, Headers};
-use crate::task::{RawRecord, TaskId};
+use super::active::headers;
+use super::lookup::{Lookup, Role};
+use super::state_dir::TaskStores;
+use crate::config::StreamsConfig;
+use crate::state::StoreSlot;
+use crate::task::TaskId;
 
-/// Stores that are being read back.
-pub(super) struct Restore {
-    consumer: Consumer,
-    /// Changelog partitions whose end is not reached, and the tasks that they belong to.
-    open: BTreeMap<TopicPartition, TaskId>,
+/// The progress of one store's restore.
+#[derive(Clone, Copy, Debug)]
+pub struct RestoreEvent<'e> {
+    /// The step that was reached.
+    pub stage: RestoreStage,
+    /// The store's task.
+    pub task: TaskId,
+    /// The store's name.
+    pub store: &'e str,
+    /// Whether the task is a standby, whose restore never ends.
+    pub is_standby: bool,
+    /// The next changelog offset to restore.
+    pub offset: i64,
+    /// The offset at which the store has caught up.
+    pub end_offset: i64,
+    /// Records restored since [`RestoreStage::Started`].
+    pub restored: u64,
 }
 
-impl Restore {
-    /// Begins with the changelogs of these tasks; `None` if they have none.
-    pub(super) fn begin(
-        config: ConsumerConfig,
-        tasks: &Tasks,
-        new: &[TaskId],
-        (storage, plan): (&Storage, &Plan),
-    ) -> Result<Option<Self>, StreamsError> {
-        let changelogs = |id: &TaskId| {
-            let id = *id;
-            let task = tasks.running.get(&id).map(|running| &running.task);
-            task.into_iter()
-                .flat_map(|task| task.changelogs())
-                .map(move |topic| (TopicPartition::new(topic, id.partition), id))
-        };
-        let open: BTreeMap<_, _> = new.iter().flat_map(changelogs).collect();
-        if open.is_empty() {
-            return Ok(None);
+/// The steps of a restore.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RestoreStage {
+    /// The restore begins, at the store's checkpoint if it has one.
+    Started,
+    /// A batch of records is restored.
+    Batch,
+    /// All stores of the task have caught up.
+    Ended,
+    /// The task has moved or changed its role.
+    Suspended,
+}
+
+/// A task that has stores, but does not run. Its stores hold only committed changes.
+pub(super) struct Follower {
+    pub stores: TaskStores,
+    /// `None` while the task waits for a look-up.
+    pub goal: Option<(Role, Rc<Lookup>)>,
+}
+
+/// A changelog partition that is being read.
+struct Reading {
+    task: TaskId,
+    role: Role,
+    store: Rc<StoreSlot>,
+    end: i64,
+    restored: u64,
+}
+
+pub(super) struct Restorer {
+    pub consumer: Consumer,
+    pub followers: BTreeMap<TaskId, Follower>,
+    /// Records restored by this thread.
+    pub restored: u64,
+    readings: BTreeMap<TopicPartition, Reading>,
+    config: Arc<StreamsConfig>,
+}
+
+impl Restorer {
+    pub(super) fn new(consumer: Consumer, config: Arc<StreamsConfig>) -> Self {
+        Self { consumer, followers: BTreeMap::new(), restored: 0, readings: BTreeMap::new(), config }
+    }
+
+    /// Keeps stores until a look-up says how far to restore them.
+    pub(super) fn keep(&mut self, task: TaskId, stores: TaskStores) {
+        self.followers.insert(task, Follower { stores, goal: None });
+    }
+
+    pub(super) fn follow(&mut self, task: TaskId, stores: TaskStores, role: Role, lookup: &Rc<Lookup>) {
+        for store in &stores.slots {
+            let Some((partition, end)) = lookup.restore_range(task, store) else { continue };
+            let reading = Reading { task, role, store: store.clone(), end, restored: 0 };
+            if !reading.is_done() {
+                let offset = store.offset.get();
+                let start = if offset == 0 { StartAt::Earliest } else { StartAt::Offset(offset) };
+                self.consumer.assign_also(partition.clone(), start);
+            }
+            reading.tell(&self.config, RestoreStage::Started);
+            self.readings.insert(partition, reading);
         }
-        let consumer = Consumer::new(config)?;
-        let start = |(partition, task): (&TopicPartition, &TaskId)| {
-            let checkpoint = storage.checkpoint(*task, &partition.topic, &plan.topic_ids);
-            (partition.clone(), checkpoint.map_or(StartAt::Earliest, StartAt::Offset))
-        };
-        consumer.assign(open.iter().map(start))?;
-        Ok(Some(Self { consumer, open }))
+        self.followers.insert(task, Follower { stores, goal: Some((role, lookup.clone())) });
     }
 
-    /// Whether all stores are as they were.
-    pub(super) fn is_done(&self) -> bool {
-        self.open.is_empty()
+    /// Stops restoring a task and returns it.
+    pub(super) fn remove(&mut self, task: TaskId, stage: RestoreStage) -> Option<Follower> {
+        for (partition, reading) in self.readings.extract_if(.., |_, reading| reading.task == task) {
+            self.consumer.unassign(&partition);
+            reading.tell(&self.config, stage);
+        }
+        self.followers.remove(&task)
     }
 
-    /// Waits for records and puts them into their stores.
-    pub(super) async fn step(&mut self, tasks: &mut Tasks, status: &Arc<Status>) -> Result<(), StreamsError> {
-        match self.consumer.next().await? {
-            Event::Records(records) => {
-                let id = self.open.get(records.partition());
-                let Some(running) = id.and_then(|id| tasks.running.get_mut(id)) else {
-                    return Ok(());
-                };
-                for record in raw_records(&records) {
-                    running.task.restore(&record?)?;
-                    count(&status.restored, 1);
-                }
+    /// Returns the role that a task is being restored for.
+    pub(super) fn role(&self, task: TaskId) -> Option<Role> {
+        self.followers.get(&task)?.goal.as_ref().map(|(role, _)| *role)
+    }
+
+    /// Takes an active task whose stores have caught up.
+    pub(super) fn take_restored(&mut self) -> Option<(TaskId, TaskStores, Rc<Lookup>)> {
+        let mut tasks = self.followers.keys().copied();
+        let task = tasks.find(|task| self.role(*task) == Some(Role::Active) && self.lag(*task) == 0)?;
+        let Follower { stores, goal } = self.remove(task, RestoreStage::Ended)?;
+        Some((task, stores, goal?.1))
+    }
+
+    /// Returns the number of changelog offsets that a task's stores are behind.
+    pub(super) fn lag(&self, task: TaskId) -> i64 {
+        let stores = self.followers.get(&task).into_iter().flat_map(|follower| &follower.stores.slots);
+        let readings = stores.filter_map(|store| {
+            self.readings
+                .get(&TopicPartition { topic: store.restored_from.clone()?, partition: task.partition })
+        });
+        readings.map(|reading| (reading.end - reading.store.offset.get()).max(0)).sum()
+    }
+
+    pub(super) fn handle(&mut self, event: Result<Event, ConsumeError>) -> Result<(), StreamsError> {
+        match event {
+            Ok(Event::Records(records)) => {
+                self.advance(records.partition(), records.next_offset(), Some(&records))
             }
-            Event::EndOfPartition { partition, .. } => {
-                self.open.remove(&partition);
+            Ok(Event::EndOfPartition { partition, offset }) => self.advance(&partition, offset, None),
+            Ok(_) => Ok(()),
+            Err(ConsumeError::NoOffset { partition }) => {
+                tracing::warn!(%partition, "the changelog no longer has a store's offset; restoring from its start");
+                let task = self.readings.get(&partition).map(|reading| reading.task);
+                let follower = task.and_then(|task| self.remove(task, RestoreStage::Suspended));
+                Ok(follower.map_or(Ok(()), |follower| follower.stores.wipe())?)
             }
-            Event::Assigned(_) | Event::Revoked(_) | Event::Lost(_) => {}
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    fn advance(
+        &mut self,
+        partition: &TopicPartition,
+        next: i64,
+        records: Option<&Records>,
+    ) -> Result<(), StreamsError> {
+        let Some(reading) = self.readings.get_mut(partition) else { return Ok(()) };
+        if reading.is_endless() {
+            reading.end = next.max(self.consumer.high_watermark(partition).unwrap_or(0));
+        }
+        for record in records.into_iter().flatten() {
+            let record = record?;
+            if let Some(key) = record.key.filter(|_| record.offset < reading.end) {
+                reading.store.restore(key, record.value, record.timestamp, &headers(record.headers))?;
+                reading.restored += 1;
+                self.restored += 1;
+            }
+        }
+        reading.store.offset.set(next.min(reading.end));
+        if records.is_some() {
+            reading.tell(&self.config, RestoreStage::Batch);
+        }
+        if reading.is_done() {
+            self.consumer.unassign(partition);
         }
         Ok(())
     }
 }
 
-/// A batch's records as tasks take them.
-pub(super) fn raw_records(
-    records: &Records,
-) -> impl Iterator<Item = Result<RawRecord, StreamsError>> + use<'_> {
-    let partition = records.partition();
-    records.iter().map(|record| {
-        let record = record?;
-        let header = |header: klamm_client::Header<'_>| Header {
-            name: header.key_str().into_owned(),
-            value: header.value.map(<[u8]>::to_vec),
-        };
-        Ok(RawRecord {
-            topic: partition.topic.clone(),
-            partition: partition.partition,
-            offset: record.offset,
-            timestamp: record.timestamp,
-            key: record.key.map(<[u8]>::to_vec),
-            value: record.value.map(<[u8]>::to_vec),
-            headers: record.headers.map(header).collect::<Headers>(),
-        })
-    })
+impl Reading {
+    fn is_endless(&self) -> bool {
+        self.role == Role::Standby && self.store.changelog.is_some()
+    }
+
+    fn is_done(&self) -> bool {
+        !self.is_endless() && self.store.offset.get() >= self.end
+    }
+
+    fn tell(&self, config: &StreamsConfig, stage: RestoreStage) {
+        let Self { task, end: end_offset, restored, .. } = *self;
+        let (store, offset, is_standby) =
+            (self.store.spec.name(), self.store.offset.get(), self.role == Role::Standby);
+        if stage != RestoreStage::Batch && !is_standby {
+            tracing::info!(%task, store, ?stage, offset, end_offset, restored, "restore");
+        }
+        if let Some(listener) = &config.restore_listener {
+            listener(&RestoreEvent { stage, task, store, is_standby, offset, end_offset, restored });
+        }
+    }
 }

@@ -1,95 +1,223 @@
-//! Hands the outputs of tasks to the producer, and remembers what is not acknowledged yet.
+//! Hands the outputs of tasks to the producer, follows their acknowledgements, and commits.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
-use klamm_client::{Delivery, Header, Producer, ProducerConfig, ProducerRecord, partition_for_key};
+use klamm_client::{
+    Consumer, Delivery, GroupMetadata, GroupOffset, Header, Producer, ProducerRecord, SendError,
+    TopicPartition, partition_for_key,
+};
 
 use super::StreamsError;
-use super::status::{Status, count};
-use crate::task::{Output, Partitioning, Task};
+use super::active::Active;
+use crate::error::TaskError;
+use crate::limits::FAREWELL_PATIENCE;
+use crate::state::StoreSlot;
+use crate::task::{Cause, Output, Partitioning, Task, TaskId};
 
 pub(super) struct Sender {
     producer: Producer,
-    /// In the order of sending. Its length is bounded by the producer's `buffer.memory`, since
-    /// settled ones leave it before more is sent.
-    unsettled: VecDeque<Delivery>,
-    partition_counts: HashMap<Arc<str>, i32>,
-    status: Arc<Status>,
+    transaction: Transaction,
+    /// In the order of sending.
+    unsettled: VecDeque<(Delivery, Purpose)>,
+    /// Records and bytes by topic.
+    pub produced: BTreeMap<Arc<str>, (u64, u64)>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Transaction {
+    /// The guarantee is at-least-once.
+    Never,
+    Uninitialized,
+    Ready,
+    Open,
+}
+
+enum Purpose {
+    Output,
+    /// An output whose refusal goes to the production error handler.
+    Handled(TaskId, Box<Cause>),
+    /// Its acknowledgement advances the store's offset.
+    Changelog(Weak<StoreSlot>),
 }
 
 impl Sender {
-    pub(super) fn new(config: ProducerConfig, status: Arc<Status>) -> Result<Self, StreamsError> {
-        let producer = Producer::new(config)?;
-        Ok(Self { producer, unsettled: VecDeque::new(), partition_counts: HashMap::new(), status })
+    pub(super) fn new(producer: Producer, is_exactly_once: bool) -> Self {
+        let transaction = if is_exactly_once { Transaction::Uninitialized } else { Transaction::Never };
+        Self { producer, transaction, unsettled: VecDeque::new(), produced: BTreeMap::new() }
     }
 
-    /// Sends what a task has put out.
-    pub(super) async fn send(&mut self, task: &mut Task) -> Result<(), StreamsError> {
-        let outputs = task.take_outputs();
-        count(&self.status.sent, outputs.len() as u64);
-        for output in outputs.iter() {
-            self.send_one(&output).await?;
+    /// Fences the thread's former producer and ends its transaction, unless that is done.
+    pub(super) async fn initialize(&mut self) -> Result<(), StreamsError> {
+        if self.transaction == Transaction::Uninitialized {
+            self.producer.init_transactions().await?;
+            self.transaction = Transaction::Ready;
         }
-        task.reuse(outputs);
-        self.settle()
+        Ok(())
     }
 
-    async fn send_one(&mut self, output: &Output<'_>) -> Result<(), StreamsError> {
-        let partition = match (output.partitioning, output.key) {
+    fn begin(&mut self) -> Result<(), StreamsError> {
+        if self.transaction == Transaction::Ready {
+            self.producer.begin_transaction()?;
+            self.transaction = Transaction::Open;
+        }
+        Ok(())
+    }
+
+    /// Sends a task's outputs, and the dead letters of those that cannot be sent.
+    pub(super) async fn send(&mut self, active: &mut Active) -> Result<(), StreamsError> {
+        let task = &mut active.task;
+        while !task.graph.outputs.borrow().is_empty() {
+            active.has_sent = true;
+            self.begin()?;
+            let mut outputs = task.take_outputs();
+            let causes = outputs.take_causes();
+            for (output, cause) in outputs.iter().zip(causes) {
+                match self.produce(&output, task.graph.wall_clock.get()).await {
+                    Ok(delivery) => self.unsettled.push_back((delivery, purpose(task, &output, cause))),
+                    Err(error) => refused(task, output.topic, cause, error.into())?,
+                }
+            }
+            task.reuse(outputs);
+        }
+        Ok(())
+    }
+
+    async fn produce(&mut self, output: &Output<'_>, now_ms: i64) -> Result<Delivery, SendError> {
+        let Output { topic, key, value, .. } = *output;
+        let partition = match (output.partitioning, key) {
             (Partitioning::Exact(partition), _) => Some(*partition),
             (Partitioning::KeyPrefix(length), Some(key)) => {
-                let count = self.partition_count(output.topic).await?;
+                let count = self.producer.topic(topic).await?.partitions.len() as i32;
                 Some(partition_for_key(key.get(..*length).unwrap_or(key), count))
             }
             _ => None,
         };
-        let headers: Vec<_> = output
-            .headers
-            .iter()
-            .map(|header| Header { key: header.name.as_bytes(), value: header.value.as_deref() })
-            .collect();
-        let record = ProducerRecord {
-            topic: output.topic,
-            partition,
-            timestamp_ms: output.timestamp,
-            key: output.key,
-            value: output.value,
-            headers: &headers,
-        };
+        let headers =
+            output.headers.iter().map(|it| Header { key: it.name.as_bytes(), value: it.value.as_deref() });
+        let (headers, timestamp_ms) = (headers.collect::<Vec<_>>(), output.timestamp.or(Some(now_ms)));
+        let record = ProducerRecord { topic, partition, timestamp_ms, key, value, headers: &headers };
         let delivery = match self.producer.try_send(&record)? {
             Some(delivery) => delivery,
-            None => self.producer.send(record).await?,
+            None => Box::pin(self.wait_for_room(record)).await?,
         };
-        self.unsettled.push_back(delivery);
+        let size = (key.map_or(0, <[u8]>::len) + value.map_or(0, <[u8]>::len)) as u64;
+        match self.produced.get_mut(topic) {
+            Some((records, bytes)) => (*records, *bytes) = (*records + 1, *bytes + size),
+            None => drop(self.produced.insert(topic.clone(), (1, size))),
+        }
+        Ok(delivery)
+    }
+
+    /// Slow brokers only slow the thread down; `delivery.timeout.ms` bounds the wait.
+    async fn wait_for_room(&self, record: ProducerRecord<'_>) -> Result<Delivery, SendError> {
+        match self.producer.send(record).await {
+            Err(SendError::BufferFull { .. }) => self.producer.flush().await,
+            sent => return sent,
+        }
+        self.producer.send(record).await
+    }
+
+    /// Takes in the acknowledgements that have come. A handler may leave dead letters in a task.
+    pub(super) fn settle(&mut self, tasks: &BTreeMap<TaskId, Active>) -> Result<(), StreamsError> {
+        while let Some(result) = self.unsettled.front().and_then(|(delivery, _)| delivery.try_get()) {
+            match (result.map_err(StreamsError::from), self.unsettled.pop_front().map(|(_, purpose)| purpose))
+            {
+                (Ok(delivered), Some(Purpose::Changelog(store))) => {
+                    if let (Some(store), Some(offset)) = (store.upgrade(), delivered.offset) {
+                        store.offset.set(offset + 1);
+                    }
+                }
+                (Ok(_), _) => {}
+                // A broker's refusal spoils a transaction, so there no handler can skip the record.
+                (Err(error), Some(Purpose::Handled(task, cause)))
+                    if self.transaction == Transaction::Never && !error.is_recoverable() =>
+                {
+                    tasks[&task].task.production_failed(*cause, error.into())?;
+                }
+                (Err(error), _) => return Err(error),
+            }
+        }
         Ok(())
     }
 
-    async fn partition_count(&mut self, topic: &Arc<str>) -> Result<i32, StreamsError> {
-        if let Some(count) = self.partition_counts.get(topic) {
-            return Ok(*count);
+    /// Sends all outputs and waits until they are acknowledged.
+    pub(super) async fn flush(&mut self, tasks: &mut BTreeMap<TaskId, Active>) -> Result<(), StreamsError> {
+        loop {
+            for active in tasks.values_mut() {
+                self.send(active).await?;
+            }
+            if self.unsettled.is_empty() {
+                return Ok(());
+            }
+            self.producer.flush().await;
+            self.settle(tasks)?;
         }
-        let count = self.producer.topic(topic).await?.partitions.len() as i32;
-        self.partition_counts.insert(topic.clone(), count);
-        Ok(count)
     }
 
-    /// Forgets what is acknowledged; a record that was given up fails the thread.
-    fn settle(&mut self) -> Result<(), StreamsError> {
-        while let Some(result) = self.unsettled.front().and_then(Delivery::try_get) {
-            result?;
-            self.unsettled.pop_front();
+    /// Commits offsets whose outputs are flushed; with exactly-once, together with those.
+    pub(super) async fn commit(
+        &mut self,
+        consumer: &Consumer,
+        member: &GroupMetadata,
+        offsets: &BTreeMap<TopicPartition, GroupOffset>,
+    ) -> Result<(), StreamsError> {
+        if self.transaction == Transaction::Never {
+            return Ok(consumer.commit_as(member, offsets).await?);
         }
+        self.begin()?;
+        self.producer.send_offsets_to_transaction(offsets, member).await?;
+        self.producer.commit_transaction().await?;
+        self.transaction = Transaction::Ready;
         Ok(())
     }
 
-    /// Waits until everything that was sent is acknowledged.
-    pub(super) async fn flush(&mut self) -> Result<(), StreamsError> {
-        self.producer.flush().await;
-        self.settle()
+    /// Gives up uncommitted work. Returns a refusal that caused the failure and would cause it again.
+    pub(super) async fn abandon(&mut self) -> Result<(), StreamsError> {
+        match self.transaction {
+            // A changelog record that arrived after its task was restored again would be missed.
+            Transaction::Never => self.producer.flush().await,
+            // If this fails, the next producer or the transaction's timeout aborts it.
+            Transaction::Open => {
+                drop(tokio::time::timeout(FAREWELL_PATIENCE, self.producer.abort_transaction()).await)
+            }
+            Transaction::Uninitialized | Transaction::Ready => {}
+        }
+        let errors = self.unsettled.drain(..).filter_map(|(delivery, _)| delivery.try_get()?.err());
+        let mut errors = errors.map(StreamsError::from).filter(|_| self.transaction == Transaction::Open);
+        errors.find(|error| !error.is_recoverable()).map_or(Ok(()), Err)
     }
 
-    pub(super) async fn close(self) {
-        self.producer.close().await;
+    /// Returns the number of records whose acknowledgement has not been taken in.
+    pub(super) fn unsettled(&self) -> usize {
+        self.unsettled.len()
+    }
+}
+
+fn purpose(task: &Task, output: &Output<'_>, cause: Option<Box<Cause>>) -> Purpose {
+    let logs_there =
+        |store: &&Rc<StoreSlot>| store.changelog.as_ref().is_some_and(|it| Arc::ptr_eq(it, output.topic));
+    match (cause, task.graph.stores.iter().find(logs_there)) {
+        (Some(cause), _) => Purpose::Handled(task.id(), cause),
+        (None, Some(store)) => Purpose::Changelog(Rc::downgrade(store)),
+        (None, None) => Purpose::Output,
+    }
+}
+
+/// Deals with a record that the producer did not accept.
+fn refused(
+    task: &Task,
+    topic: &str,
+    cause: Option<Box<Cause>>,
+    error: StreamsError,
+) -> Result<(), StreamsError> {
+    if error.is_recoverable() {
+        return Err(error);
+    }
+    let error = format!("cannot send a record to {topic}: {error}").into();
+    match cause {
+        Some(cause) => Ok(task.production_failed(*cause, error)?),
+        None => Err(TaskError { task: task.id().to_string(), node: None, origin: None, cause: error }.into()),
     }
 }

@@ -6,12 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::ValueFormat;
+use crate::config::StreamsConfig;
 use crate::serde::{HasSerde, SharedSerde};
 use crate::windows::millis;
-
-/// How long changelogs of windows and versions keep more than their stores, unless
-/// `windowstore.changelog.additional.retention.ms` says otherwise.
-const ADDITIONAL_RETENTION_MS: i64 = 24 * 60 * 60 * 1000;
 
 /// What a window store keeps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -185,9 +182,20 @@ impl StoreBuilder {
         matches!(self.kind, StoreKind::Versioned { .. })
     }
 
+    /// Returns a word that changes when saved rows can no longer be read as this store's.
+    pub(super) fn layout(&self) -> String {
+        let kind = match self.kind {
+            StoreKind::Window(WindowSettings { retention_ms, .. }) => format!("window-{retention_ms}"),
+            StoreKind::Session { retention_ms } => format!("session-{retention_ms}"),
+            StoreKind::Versioned { .. } => "versioned".to_owned(),
+            StoreKind::KeyValue { .. } | StoreKind::Changes | StoreKind::Joins => "keys".to_owned(),
+        };
+        format!("{kind}/{:?}", self.values)
+    }
+
     /// Settings of the changelog topic.
-    pub(crate) fn changelog_settings(&self) -> BTreeMap<String, String> {
-        let longer = |retention: i64| retention.saturating_add(ADDITIONAL_RETENTION_MS).to_string();
+    pub(crate) fn changelog_settings(&self, config: &StreamsConfig) -> BTreeMap<String, String> {
+        let longer = |retention: i64| retention.saturating_add(config.additional_retention_ms).to_string();
         let (policy, retention) = match self.kind {
             StoreKind::KeyValue { .. } | StoreKind::Changes | StoreKind::Joins => ("compact", None),
             StoreKind::Versioned { retention_ms } => {
@@ -201,6 +209,7 @@ impl StoreBuilder {
             }
         };
         let mut settings = BTreeMap::from([("cleanup.policy".to_owned(), policy.to_owned())]);
+        settings.extend(config.topic_settings.clone());
         settings.extend(retention.map(|(name, value)| (name.to_owned(), value)));
         settings.extend(self.topic_settings.clone());
         settings

@@ -151,6 +151,11 @@ impl<'c, K: 'static, V: 'static> KeyValueStore<'c, K, V> {
         self.scan(None, None, false)
     }
 
+    /// Returns the number of entries: exact in memory, at least that on disk.
+    pub fn approximate_len(&self) -> usize {
+        self.0.slot.approximate_len()
+    }
+
     /// The entries whose keys start with these bytes.
     pub fn prefix_scan(&self, prefix: &[u8]) -> Scan<'_, K, V> {
         let end = increment(prefix).map_or(Bound::Unbounded, Bound::Excluded);
@@ -269,6 +274,13 @@ impl<K: 'static, V: 'static> VersionedStore<'_, K, V> {
         let key = self.0.key_bytes(key)?;
         let found = versions::as_of(self.0.slot, &key, timestamp, self.retention_ms())?;
         found.map(|found| self.read(found)).transpose()
+    }
+
+    /// The key's versions that were valid at some moment within the times, the oldest first.
+    pub fn history(&self, key: &K, from: i64, to: i64) -> ProcessResult<Vec<Version<V>>> {
+        let mut versions = versions::of_key(self.0.slot, &self.0.key_bytes(key)?)?;
+        versions.retain(|version| version.valid_from <= to && version.valid_to.is_none_or(|end| end > from));
+        versions.into_iter().map(|version| self.read(version)).collect()
     }
 
     /// All versions of all keys.

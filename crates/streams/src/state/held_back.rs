@@ -1,64 +1,80 @@
 //! Changes of a cached store that neither the changelog nor the operators below have seen.
 
-use std::collections::{BTreeMap, HashMap};
-
+use super::blob::{Blob, BlobMap};
 use crate::record::Headers;
-use crate::task::Source;
+use crate::task::{Context, Source};
 
-/// What a key's change needs when it is let go.
+/// All changes of one key since the last flush.
+#[derive(Default)]
 pub(crate) struct Change {
     order: u64,
     /// The row before the first change.
-    pub old: Option<Vec<u8>>,
+    pub old: Option<Blob>,
+    /// The row after the last. It is kept here because its window may expire before the flush.
+    pub new: Option<Blob>,
     pub timestamp: i64,
     pub headers: Headers,
     pub source: Source,
-    weight: usize,
 }
 
-/// Changed keys, in the order of each key's last change.
+impl Change {
+    fn weight(&self) -> usize {
+        self.old.as_deref().map_or(0, <[u8]>::len) + self.new.as_deref().map_or(0, <[u8]>::len)
+    }
+
+    /// Returns the size of the parts that came with the record.
+    fn context_bytes(&self) -> usize {
+        let size = |bytes: &Option<Vec<u8>>| bytes.as_ref().map_or(0, Vec::len);
+        let headers = self.headers.iter().map(|header| header.name.len() + size(&header.value));
+        headers.sum::<usize>() + size(&self.source.key) + size(&self.source.value)
+    }
+}
+
 #[derive(Default)]
 pub(crate) struct HeldBack {
-    changes: HashMap<Vec<u8>, Change>,
-    order: BTreeMap<u64, Vec<u8>>,
+    changes: BlobMap<Change>,
     next: u64,
+    /// The size of all keys and rows.
     pub weight: usize,
+    context_bytes: usize,
 }
 
 impl HeldBack {
-    pub(crate) fn contains(&self, key: &[u8]) -> bool {
-        self.changes.contains_key(key)
+    pub(crate) fn find(&self, key: &[u8]) -> Option<usize> {
+        self.changes.get_index_of(key)
     }
 
-    /// Notes a change. Only the first one of a key brings the old row.
-    pub(crate) fn add(
-        &mut self,
-        key: &[u8],
-        old: Option<Vec<u8>>,
-        value_size: usize,
-        (timestamp, headers, source): (i64, &Headers, Source),
-    ) {
-        let old = match self.changes.remove(key) {
-            Some(earlier) => {
-                self.order.remove(&earlier.order);
-                self.weight -= earlier.weight;
-                earlier.old
-            }
-            None => old,
-        };
-        let weight = key.len() + value_size + old.as_ref().map_or(0, Vec::len);
-        let order = self.next;
+    /// Notes the row that a key had before its first change. Returns the index for [`HeldBack::update`].
+    pub(crate) fn insert(&mut self, key: &[u8], old: Option<Blob>) -> usize {
+        let change = Change { old, ..Change::default() };
+        self.weight += key.len() + change.weight();
+        self.changes.insert_full(key.into(), change).0
+    }
+
+    pub(crate) fn update(&mut self, index: usize, new: Option<&[u8]>, context: &Context<'_>) {
+        let change = &mut self.changes[index];
+        self.weight -= change.weight();
+        self.context_bytes -= change.context_bytes();
         self.next += 1;
-        self.weight += weight;
-        self.order.insert(order, key.to_vec());
-        let change = Change { order, old, timestamp, headers: headers.clone(), source, weight };
-        self.changes.insert(key.to_vec(), change);
+        (change.order, change.timestamp, change.new) = (self.next, context.timestamp, new.map(Blob::from));
+        change.headers.clone_from(context.headers);
+        change.source.copy_from(&context.graph.source.borrow(), context.graph.config.needs_source_bytes());
+        self.weight += change.weight();
+        self.context_bytes += change.context_bytes();
     }
 
-    /// Takes all changes in order.
-    pub(crate) fn take(&mut self) -> Vec<(Vec<u8>, Change)> {
-        self.weight = 0;
-        let order = std::mem::take(&mut self.order);
-        order.into_values().filter_map(|key| self.changes.remove_entry(&key)).collect()
+    /// Returns an estimate of the memory that the changes take.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.weight + self.context_bytes + self.changes.len() * size_of::<(Blob, Change)>()
+    }
+
+    /// Gives away all changes, in the order of each key's last one.
+    pub(crate) fn into_changes(mut self) -> impl Iterator<Item = (Blob, Change)> {
+        let mut order: Vec<(u64, usize)> =
+            self.changes.values().map(|change| change.order).zip(0..).collect();
+        order.sort_unstable();
+        order.into_iter().filter_map(move |(_, index)| {
+            self.changes.get_index_mut(index).map(|(key, change)| (key.clone(), std::mem::take(change)))
+        })
     }
 }

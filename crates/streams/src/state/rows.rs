@@ -6,26 +6,9 @@
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
-use std::sync::Arc;
 
-use super::table::{MemoryTable, Table, TableError};
-
-/// Opens a table by its name.
-pub(crate) type OpenTable = Arc<dyn Fn(&str) -> Result<Box<dyn Table>, TableError>>;
-
-/// The tables of a store: in memory, or on disk.
-pub(crate) struct NewTables {
-    /// Names of those that are there already.
-    pub existing: Vec<String>,
-    /// Opens one, or makes it.
-    pub open: OpenTable,
-}
-
-impl NewTables {
-    pub(crate) fn in_memory() -> Self {
-        Self { existing: Vec::new(), open: Arc::new(|_| Ok(Box::<MemoryTable>::default())) }
-    }
-}
+use super::files::Folder;
+use super::table::{Table, TableError};
 
 /// No segment is shorter.
 const SEGMENT_MS_MIN: i64 = 60_000;
@@ -47,8 +30,9 @@ pub(crate) struct Segments {
     reads: Reads,
     /// The highest time of all puts; −1 before the first.
     pub observed: i64,
-    open: OpenTable,
-    tables: BTreeMap<i64, Box<dyn Table>>,
+    /// `None` for a store in memory. The files of expired segments go with the next checkpoint.
+    pub(super) folder: Option<Folder>,
+    pub(super) tables: BTreeMap<i64, Table>,
 }
 
 /// Whether a row was written.
@@ -62,15 +46,9 @@ pub(crate) enum Put {
 }
 
 impl Segments {
-    pub(crate) fn new(retention_ms: i64, reads: Reads, new: NewTables) -> Result<Self, TableError> {
+    pub(crate) fn new(retention_ms: i64, reads: Reads) -> Self {
         let interval_ms = (retention_ms / 2).max(SEGMENT_MS_MIN);
-        let mut tables = BTreeMap::new();
-        for name in &new.existing {
-            if let Ok(segment) = name.parse() {
-                tables.insert(segment, (new.open)(name)?);
-            }
-        }
-        Ok(Self { retention_ms, interval_ms, reads, observed: -1, open: new.open, tables })
+        Self { retention_ms, interval_ms, reads, observed: -1, folder: None, tables: BTreeMap::new() }
     }
 
     /// The earliest window start, or session end, that can be read.
@@ -97,17 +75,13 @@ impl Segments {
         let left_behind = self.observed.saturating_sub(self.retention_ms);
         let (segment, oldest) = (self.segment(time), self.segment(left_behind));
         if self.tables.first_key_value().is_some_and(|(segment, _)| *segment < oldest) {
-            let kept = self.tables.split_off(&oldest);
-            let expired = std::mem::replace(&mut self.tables, kept);
-            expired.into_values().try_for_each(Table::delete)?;
+            self.tables = self.tables.split_off(&oldest);
         }
         if segment < oldest {
             return Ok(Put::Expired);
         }
-        if !self.tables.contains_key(&segment) {
-            self.tables.insert(segment, (self.open)(&segment.to_string())?);
-        }
-        self.tables.get_mut(&segment).expect("just made").put(key, value)?;
+        let new = || Table::new(self.folder.as_ref().map(|folder| folder.join(segment)));
+        self.tables.entry(segment).or_insert_with(new).put(key, value)?;
         Ok(if time <= left_behind { Put::Late } else { Put::Done })
     }
 
@@ -130,13 +104,13 @@ impl Segments {
         if from > to {
             return Ok(());
         }
-        let mut scan = |table: &dyn Table| {
+        let mut scan = |table: &Table| {
             table.scan(keys.0, keys.1, backwards, &mut |key, value| {
                 visit(key, value);
                 true
             })
         };
-        let mut tables = self.tables.range(from..=to).map(|(_, table)| &**table);
+        let mut tables = self.tables.range(from..=to).map(|(_, table)| table);
         if backwards { tables.rev().try_for_each(&mut scan) } else { tables.try_for_each(&mut scan) }
     }
 }

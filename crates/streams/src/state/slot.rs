@@ -5,10 +5,12 @@ use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use super::blob::Blob;
 use super::buffer::{ChangeBuffer, JoinBuffer};
 use super::builder::{StoreBuilder, StoreKind};
+use super::checkpoint::Home;
 use super::held_back::HeldBack;
-use super::rows::{NewTables, Put, Reads, Segments};
+use super::rows::{Put, Reads, Segments};
 use super::table::{Table, TableError};
 use super::values::ValueFormat;
 use crate::config::StreamsConfig;
@@ -29,10 +31,22 @@ pub(crate) trait FlushListener {
 }
 
 pub(crate) enum Contents {
-    Rows(Box<dyn Table>, Option<Recent>),
+    Rows(Table, Option<Recent>),
     Segments(Segments),
     Changes(ChangeBuffer),
     Joins(JoinBuffer),
+}
+
+impl Contents {
+    /// Returns the tables with their numbers.
+    pub(super) fn tables(&mut self) -> impl Iterator<Item = (i64, &mut Table)> {
+        let (single, segments) = match self {
+            Self::Rows(table, _) => (Some((0, table)), None),
+            Self::Segments(segments) => (None, Some(&mut segments.tables)),
+            Self::Changes(_) | Self::Joins(_) => (None, None),
+        };
+        segments.into_iter().flatten().map(|(number, table)| (*number, table)).chain(single)
+    }
 }
 
 /// The keys of a store that evicts, in the order of their last use.
@@ -82,7 +96,13 @@ pub(crate) struct StoreSlot {
     /// Whether deletes in the changelog have the headers of the record that caused them.
     deletes_have_headers: bool,
     listener: RefCell<Option<(usize, Rc<dyn FlushListener>)>>,
-    sequence: Cell<i32>,
+    pub(super) sequence: Cell<i32>,
+    /// The first record of `restored_from` that the store may lack.
+    pub offset: Cell<i64>,
+    /// `None` for a store in memory.
+    pub(super) home: RefCell<Option<Home>>,
+    /// Reused for each row that is restored.
+    restored_row: RefCell<Vec<u8>>,
 }
 
 impl StoreSlot {
@@ -90,26 +110,25 @@ impl StoreSlot {
         spec: Arc<StoreBuilder>,
         (changelog, source_topic): (Option<Arc<str>>, Option<Arc<str>>),
         config: &StreamsConfig,
-        tables: NewTables,
-    ) -> Result<Self, TableError> {
+    ) -> Self {
         let cache_size_max = if spec.cached { config.cache_size_max } else { 0 };
-        let segments = |retention_ms, tables| {
+        let segments = |retention_ms| {
             let reads = match (cache_size_max > 0, spec.emits_closed && !spec.in_memory) {
                 (true, _) => Reads::WhateverIsThere,
                 (false, true) => Reads::Closed,
                 (false, false) => Reads::Kept,
             };
-            Segments::new(retention_ms, reads, tables).map(Contents::Segments)
+            Contents::Segments(Segments::new(retention_ms, reads))
         };
         let contents = match spec.kind {
-            StoreKind::KeyValue { capacity } => Contents::Rows((tables.open)("")?, capacity.map(Recent::new)),
-            StoreKind::Versioned { .. } => Contents::Rows((tables.open)("")?, None),
-            StoreKind::Window(settings) => segments(settings.retention_ms, tables)?,
-            StoreKind::Session { retention_ms } => segments(retention_ms, tables)?,
+            StoreKind::KeyValue { capacity } => Contents::Rows(Table::default(), capacity.map(Recent::new)),
+            StoreKind::Versioned { .. } => Contents::Rows(Table::default(), None),
+            StoreKind::Window(settings) => segments(settings.retention_ms),
+            StoreKind::Session { retention_ms } => segments(retention_ms),
             StoreKind::Changes => Contents::Changes(ChangeBuffer::default()),
             StoreKind::Joins => Contents::Joins(JoinBuffer::default()),
         };
-        Ok(Self {
+        Self {
             cache_size_max,
             deletes_have_headers: spec.values == ValueFormat::Headers
                 || (spec.is_of_dsl && config.keeps_headers),
@@ -120,7 +139,20 @@ impl StoreSlot {
             held_back: RefCell::default(),
             listener: RefCell::default(),
             sequence: Cell::new(0),
-        })
+            offset: Cell::new(0),
+            home: RefCell::default(),
+            restored_row: RefCell::default(),
+        }
+    }
+
+    /// Returns the memory that held-back changes take.
+    pub(crate) fn cached_bytes(&self) -> usize {
+        self.held_back.borrow().memory_bytes()
+    }
+
+    /// Returns the number of rows: exact in memory, at least that on disk.
+    pub(crate) fn approximate_len(&self) -> usize {
+        self.contents.borrow_mut().tables().map(|(_, table)| table.approximate_len()).sum()
     }
 
     /// Whether changes are held back, and so reach the operators below later.
@@ -180,12 +212,13 @@ impl StoreSlot {
             self.log_row(context, key, row);
             return Ok(());
         }
-        let is_first = !self.held_back.borrow().contains(key);
-        let old = if is_first { self.row(key)? } else { None };
+        let (known, mut old) = (self.held_back.borrow().find(key), None);
+        if known.is_none() {
+            self.read(key, &mut |row| old = Some(Blob::from(row)))?;
+        }
         self.write_row(context, key, row)?;
-        let source = context.graph.source.borrow().clone();
-        let moment = (context.timestamp, context.headers, source);
-        self.held_back.borrow_mut().add(key, old, row.map_or(0, <[u8]>::len), moment);
+        let index = known.unwrap_or_else(|| self.held_back.borrow_mut().insert(key, old));
+        self.held_back.borrow_mut().update(index, row, context);
         if self.held_back.borrow().weight > self.cache_size_max {
             self.flush(context.graph)?;
         }
@@ -196,16 +229,7 @@ impl StoreSlot {
         let mut evicted = None;
         let put = match &mut *self.contents.borrow_mut() {
             Contents::Rows(table, recent) => {
-                if let Some(recent) = recent {
-                    match row {
-                        Some(_) => evicted = recent.used(key),
-                        None => recent.forget(key),
-                    }
-                }
-                if let Some(evicted) = &evicted {
-                    table.put(evicted, None).map_err(storage)?;
-                }
-                table.put(key, row).map_err(storage)?;
+                evicted = put_row(table, recent, key, row).map_err(storage)?;
                 Put::Done
             }
             Contents::Segments(segments) => segments.put(self.time_of(key), key, row).map_err(storage)?,
@@ -240,10 +264,9 @@ impl StoreSlot {
 
     /// Lets all changes go: to the changelog, and to the operators below.
     pub(crate) fn flush(&self, graph: &TaskGraph) -> ProcessResult {
-        let changes = self.held_back.borrow_mut().take();
-        for (key, change) in changes {
+        for (key, change) in self.held_back.take().into_changes() {
             let listener = self.listener.borrow().clone();
-            let new = self.row(&key)?;
+            let new = change.new;
             // A key that came and went in between has never been there for those below.
             if listener.is_some() && new.is_none() && change.old.is_none() {
                 continue;
@@ -274,15 +297,18 @@ impl StoreSlot {
         if let StoreKind::Versioned { retention_ms } = self.spec.kind {
             return super::versions::put(self, key, value, timestamp, retention_ms).map(|_| ());
         }
-        let row = value.map(|value| {
-            let mut row = Vec::new();
-            self.spec.values.write_prefix(timestamp, headers, &mut row);
-            row.extend_from_slice(value);
-            row
-        });
+        let mut buffer = self.restored_row.borrow_mut();
+        buffer.clear();
+        self.spec.values.write_prefix(timestamp, headers, &mut buffer);
+        buffer.extend_from_slice(value.unwrap_or_default());
+        let row = value.map(|_| &buffer[..]);
+        if let (StoreKind::Window(_), Some(sequence)) = (self.spec.kind, key.last_chunk()) {
+            // Numbering on from here keeps a new value from replacing one of the same key and time.
+            self.sequence.set(self.sequence.get().max(i32::from_be_bytes(*sequence)));
+        }
         match &mut *self.contents.borrow_mut() {
-            Contents::Rows(table, _) => table.put(key, row.as_deref()),
-            Contents::Segments(segments) => segments.put(self.time_of(key), key, row.as_deref()).map(|_| ()),
+            Contents::Rows(table, recent) => put_row(table, recent, key, row).map(drop),
+            Contents::Segments(segments) => segments.put(self.time_of(key), key, row).map(drop),
             Contents::Changes(buffer) => {
                 buffer.restore(key, value);
                 Ok(())
@@ -294,6 +320,21 @@ impl StoreSlot {
         }
         .map_err(storage)
     }
+}
+
+/// Writes or deletes a row. Returns the key that was evicted for it.
+fn put_row(
+    table: &mut Table,
+    recent: &mut Option<Recent>,
+    key: &[u8],
+    row: Option<&[u8]>,
+) -> Result<Option<Vec<u8>>, TableError> {
+    table.put(key, row)?;
+    let Some(recent) = recent else { return Ok(None) };
+    recent.forget(key);
+    let evicted = row.and_then(|_| recent.used(key));
+    evicted.iter().try_for_each(|evicted| table.put(evicted, None))?;
+    Ok(evicted)
 }
 
 pub(crate) fn storage(error: TableError) -> OperatorError {

@@ -1,67 +1,107 @@
-//! Rows of bytes, ordered by key: what every store is made of.
+//! Rows of bytes, ordered by key: every store is made of these.
+//!
+//! Changes stay in memory until [`Table::save`]. The runtime saves only committed changes, so a table
+//! that is dropped, or lost in a crash, leaves nothing of an aborted transaction on disk.
 
+use std::cell::{Ref, RefCell};
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-/// The disk below a table failed.
+use super::blob::{Blob, BlobMap};
+use super::files::{Compaction, Files, Folder, SavedRow};
+use crate::limits::KEY_BYTES_MAX;
+
+/// The disk below a store failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct TableError(pub String);
 
-/// Ordered rows. Values are lent, not copied.
-pub trait Table {
-    /// Calls `read` with the value if there is one.
-    fn get(&self, key: &[u8], read: &mut dyn FnMut(&[u8])) -> Result<(), TableError>;
-
-    /// Writes a row, or deletes it.
-    fn put(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), TableError>;
-
-    /// Calls `visit` for each row of the range in the order of keys, or backwards, until it returns
-    /// false.
-    fn scan(
-        &self,
-        from: Bound<&[u8]>,
-        to: Bound<&[u8]>,
-        backwards: bool,
-        visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
-    ) -> Result<(), TableError>;
-
-    /// Deletes the table with all its rows.
-    fn delete(self: Box<Self>) -> Result<(), TableError>;
-}
-
 /// A key and a value, in bytes.
 pub(crate) type Row = (Vec<u8>, Vec<u8>);
 
-/// Rows in memory.
-#[derive(Debug, Default)]
-pub(crate) struct MemoryTable(BTreeMap<Vec<u8>, Vec<u8>>);
+/// The memory that a row takes in either map, beside what its blobs have on the heap.
+const ROW_BYTES: usize = 96;
 
-impl Table for MemoryTable {
-    fn get(&self, key: &[u8], read: &mut dyn FnMut(&[u8])) -> Result<(), TableError> {
-        if let Some(value) = self.0.get(key) {
-            read(value);
+#[derive(Default)]
+pub(crate) struct Table {
+    unsaved: RefCell<Unsaved>,
+    heap_bytes: usize,
+    /// `None` for a table in memory.
+    folder: Option<Folder>,
+    /// `None` until the first rows are saved.
+    files: Option<Files>,
+}
+
+/// Rows in memory; `None` hides a saved row. Many tables are never scanned, so the rows are hashed
+/// until the first scan.
+enum Unsaved {
+    Hashed(BlobMap<Option<Blob>>),
+    Ordered(BTreeMap<Blob, Option<Blob>>),
+}
+
+impl Default for Unsaved {
+    fn default() -> Self {
+        Self::Hashed(BlobMap::default())
+    }
+}
+
+impl Table {
+    /// An empty table that will be saved in the folder, if there is one.
+    pub(super) fn new(folder: Option<Folder>) -> Self {
+        Self { folder, ..Self::default() }
+    }
+
+    /// Opens a table that has saved rows.
+    pub(super) fn open(folder: Folder) -> Result<Self, TableError> {
+        let table = Self { files: Some(Files::open(&folder)?), ..Self::new(Some(folder.clone())) };
+        if table.has_saved_rows() { Ok(table) } else { Err(folder.error("the table's files are gone")) }
+    }
+
+    /// Calls `read` with the value if there is one.
+    pub(crate) fn get(&self, key: &[u8], read: &mut dyn FnMut(&[u8])) -> Result<(), TableError> {
+        let unsaved = self.unsaved.borrow();
+        let found = match &*unsaved {
+            Unsaved::Hashed(rows) => rows.get(key),
+            Unsaved::Ordered(rows) => rows.get(&Blob::from(key)),
+        };
+        match (found, &self.files) {
+            (Some(value), _) => value.iter().for_each(|value| read(value)),
+            (None, Some(files)) => files.get(self.checked(key)?)?.iter().for_each(|value| read(value)),
+            (None, None) => {}
         }
         Ok(())
     }
 
-    fn put(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), TableError> {
-        match (value, self.0.get_mut(key)) {
-            (Some(value), Some(row)) => {
-                row.clear();
-                row.extend_from_slice(value);
-            }
-            (Some(value), None) => {
-                self.0.insert(key.to_vec(), value.to_vec());
-            }
-            (None, _) => {
-                self.0.remove(key);
-            }
-        }
+    /// Writes a row, or deletes it.
+    pub(crate) fn put(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), TableError> {
+        let (key, value) = (Blob::from(self.checked(key)?), value.map(Blob::from));
+        let key_size = key.heap_size();
+        let size = |value: &Option<Blob>| key_size + value.as_ref().map_or(0, Blob::heap_size);
+        let is_kept = value.is_some() || self.files.is_some();
+        self.heap_bytes += if is_kept { size(&value) } else { 0 };
+        let old = match self.unsaved.get_mut() {
+            Unsaved::Hashed(rows) if is_kept => rows.insert(key, value),
+            Unsaved::Ordered(rows) if is_kept => rows.insert(key, value),
+            Unsaved::Hashed(rows) => rows.swap_remove(&key),
+            Unsaved::Ordered(rows) => rows.remove(&key),
+        };
+        self.heap_bytes -= old.as_ref().map_or(0, size);
         Ok(())
     }
 
-    fn scan(
+    fn checked<'k>(&self, key: &'k [u8]) -> Result<&'k [u8], TableError> {
+        match &self.folder {
+            Some(folder) if key.len() > KEY_BYTES_MAX => Err(folder.error(format_args!(
+                "a key of {} bytes exceeds the {KEY_BYTES_MAX} of stores on disk; use a store in memory",
+                key.len()
+            ))),
+            _ => Ok(key),
+        }
+    }
+
+    /// Calls `visit` for each row of the range in the order of keys, or backwards, until it returns
+    /// false.
+    pub(crate) fn scan(
         &self,
         from: Bound<&[u8]>,
         to: Bound<&[u8]>,
@@ -71,28 +111,184 @@ impl Table for MemoryTable {
         if is_empty_range(from, to) {
             return Ok(());
         }
-        let rows = self.0.range::<[u8], _>((from, to));
-        if backwards {
-            rows.rev().all(|(key, value)| visit(key, value));
-        } else {
-            let mut rows = rows;
-            rows.all(|(key, value)| visit(key, value));
+        for bound in [from, to] {
+            if let Bound::Included(key) | Bound::Excluded(key) = bound {
+                self.checked(key)?;
+            }
         }
-        Ok(())
+        let ordered = self.ordered();
+        let unsaved = ordered.range::<Blob, _>((from.map(Blob::from), to.map(Blob::from)));
+        let saved = self.files.iter().flat_map(|files| files.range(from, to));
+        if backwards {
+            merge(unsaved.rev(), saved.rev(), <[u8]>::ge, visit)
+        } else {
+            merge(unsaved, saved, <[u8]>::le, visit)
+        }
     }
 
-    fn delete(self: Box<Self>) -> Result<(), TableError> {
-        Ok(())
+    fn ordered(&self) -> Ref<'_, BTreeMap<Blob, Option<Blob>>> {
+        if matches!(*self.unsaved.borrow(), Unsaved::Hashed(_))
+            && let Unsaved::Hashed(rows) = self.unsaved.take()
+        {
+            self.unsaved.replace(Unsaved::Ordered(rows.into_iter().collect()));
+        }
+        Ref::map(self.unsaved.borrow(), |unsaved| match unsaved {
+            Unsaved::Ordered(rows) => rows,
+            Unsaved::Hashed(_) => unreachable!("the rows were ordered above"),
+        })
+    }
+
+    fn unsaved_len(&self) -> usize {
+        match &*self.unsaved.borrow() {
+            Unsaved::Hashed(rows) => rows.len(),
+            Unsaved::Ordered(rows) => rows.len(),
+        }
+    }
+
+    /// Returns the number of rows: exact in memory, at least that on disk.
+    pub(super) fn approximate_len(&self) -> usize {
+        self.unsaved_len() + self.files.as_ref().map_or(0, Files::approximate_len)
+    }
+
+    pub(super) fn has_saved_rows(&self) -> bool {
+        self.files.as_ref().is_some_and(|files| files.approximate_len() > 0)
+    }
+
+    /// Returns the memory that [`Table::save`] would free.
+    pub(super) fn unsaved_bytes(&self) -> usize {
+        self.folder.as_ref().map_or(0, |_| self.unsaved_len() * ROW_BYTES + self.heap_bytes)
+    }
+
+    /// Moves the changes to disk. After an error the table must be dropped.
+    pub(super) fn save(&mut self, compaction: Compaction) -> Result<(), TableError> {
+        if let Some(folder) = self.folder.as_ref().filter(|_| self.unsaved_len() > 0) {
+            let files = match &mut self.files {
+                Some(files) => files,
+                none => none.insert(Files::open(folder)?),
+            };
+            self.heap_bytes = 0;
+            match self.unsaved.take() {
+                Unsaved::Ordered(rows) => files.add(rows.iter())?,
+                Unsaved::Hashed(rows) => files.add(sorted(&rows))?,
+            }
+        }
+        self.compact(compaction)
+    }
+
+    pub(super) fn compact(&self, compaction: Compaction) -> Result<(), TableError> {
+        self.files.as_ref().map_or(Ok(()), |files| files.compact(compaction))
     }
 }
 
-/// Whether a range ends before it starts, which `BTreeMap` does not forgive.
-pub(crate) fn is_empty_range(from: Bound<&[u8]>, to: Bound<&[u8]>) -> bool {
+/// Returns the rows in the order of their keys. Sorting numbers made of the first bytes in which the
+/// keys differ is much faster than sorting the rows.
+fn sorted(rows: &BlobMap<Option<Blob>>) -> impl Iterator<Item = (&Blob, &Option<Blob>)> {
+    let key = |index: usize| rows.get_index(index).map(|(key, _)| key);
+    let first = key(0).map_or(&[][..], |first| first);
+    let common = rows.keys().fold(first.len(), |common, key| {
+        first[..common].iter().zip(key.iter()).take_while(|(left, right)| left == right).count()
+    });
+    let number =
+        |key: &Blob| u64::from_be_bytes(std::array::from_fn(|at| *key.get(common + at).unwrap_or(&0)));
+    let mut order: Vec<(u64, usize)> = rows.keys().map(number).zip(0..).collect();
+    order.sort_unstable_by_key(|(number, _)| *number);
+    for alike in order.chunk_by_mut(|left, right| left.0 == right.0) {
+        alike.sort_unstable_by_key(|(_, index)| key(*index));
+    }
+    order.into_iter().filter_map(|(_, index)| rows.get_index(index))
+}
+
+/// Visits the rows of both sources in order. An unsaved row hides the saved row of its key.
+fn merge<'r>(
+    unsaved: impl Iterator<Item = (&'r Blob, &'r Option<Blob>)>,
+    saved: impl Iterator<Item = Result<SavedRow, TableError>>,
+    is_due: fn(&[u8], &[u8]) -> bool,
+    visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
+) -> Result<(), TableError> {
+    let mut unsaved = unsaved.peekable();
+    for row in saved {
+        let (row, mut is_hidden) = (row?, false);
+        while let Some((key, value)) = unsaved.next_if(|(key, _)| is_due(key, row.key())) {
+            is_hidden = **key == *row.key();
+            if value.as_ref().is_some_and(|value| !visit(key, value)) {
+                return Ok(());
+            }
+        }
+        if !is_hidden && !visit(row.key(), row.value()) {
+            return Ok(());
+        }
+    }
+    unsaved.all(|(key, value)| value.as_ref().is_none_or(|value| visit(key, value)));
+    Ok(())
+}
+
+/// Returns whether a range ends before it starts, which makes `BTreeMap` panic.
+fn is_empty_range(from: Bound<&[u8]>, to: Bound<&[u8]>) -> bool {
     match (from, to) {
         (Bound::Unbounded, _) | (_, Bound::Unbounded) => false,
         (Bound::Included(from), Bound::Included(to)) => from > to,
         (Bound::Included(from) | Bound::Excluded(from), Bound::Included(to) | Bound::Excluded(to)) => {
             from >= to
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn scanned(table: &Table, from: &[u8], backwards: bool) -> Vec<Row> {
+        let mut rows = Vec::new();
+        let mut visit = |key: &[u8], value: &[u8]| {
+            rows.push((key.to_vec(), value.to_vec()));
+            true
+        };
+        table.scan(Bound::Included(from), Bound::Unbounded, backwards, &mut visit).unwrap();
+        rows
+    }
+
+    #[test]
+    fn a_table_equals_a_map_and_a_crash_leaves_what_was_saved() {
+        let temporary = tempfile::tempdir().unwrap();
+        let folder = Folder::new(temporary.path().join("table"), 1 << 16);
+        let mut table = Table::new(Some(folder.clone()));
+        let (mut model, mut saved) = (BTreeMap::<Vec<u8>, Vec<u8>>::new(), BTreeMap::new());
+        let mut seed = 1_u64;
+        let mut below = |limit: usize| {
+            seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+            (seed >> 33) as usize % limit
+        };
+        for step in 0..6000_u32 {
+            // Runs of zeros around the inline length are the hard cases of a blob's order.
+            let key = [vec![0; below(34)], vec![below(3) as u8; below(3)]].concat();
+            let mut found = None;
+            table.get(&key, &mut |value| found = Some(value.to_vec())).unwrap();
+            assert_eq!(found.as_ref(), model.get(&key), "step {step}");
+            match below(400) {
+                0..2 => {
+                    table.save([Compaction::Eager, Compaction::Lazy][below(2)]).unwrap();
+                    saved.clone_from(&model);
+                }
+                2 if !saved.is_empty() => {
+                    drop(table);
+                    (table, model) = (Table::open(folder.clone()).unwrap(), saved.clone());
+                }
+                3..6 => {
+                    let expected = model.clone().split_off(&key);
+                    assert!(scanned(&table, &key, false).into_iter().eq(expected.clone()), "step {step}");
+                    assert!(scanned(&table, &key, true).into_iter().rev().eq(expected), "step {step}");
+                }
+                6..120 => {
+                    table.put(&key, None).unwrap();
+                    model.remove(&key);
+                }
+                _ => {
+                    let value = step.to_be_bytes().repeat(below(12));
+                    table.put(&key, Some(&value)).unwrap();
+                    model.insert(key, value);
+                }
+            }
+        }
+        assert!(table.put(&vec![0; KEY_BYTES_MAX + 1], Some(b"")).is_err());
     }
 }

@@ -128,6 +128,18 @@ pub(crate) fn as_of(
     Ok(value.map(|value| Version { value, valid_from, valid_to }))
 }
 
+/// All versions of a key.
+pub(crate) fn of_key(slot: &StoreSlot, key: &[u8]) -> Result<Vec<Version<Vec<u8>>>, OperatorError> {
+    Ok(versions(&entries(slot, key)?).collect())
+}
+
+fn versions(entries: &[Entry]) -> impl Iterator<Item = Version<Vec<u8>>> {
+    entries.iter().enumerate().filter_map(|(i, (valid_from, value))| {
+        let valid_to = entries.get(i + 1).map(|(from, _)| *from);
+        Some(Version { value: value.clone()?, valid_from: *valid_from, valid_to })
+    })
+}
+
 /// All versions of all keys.
 pub(crate) fn all(slot: &StoreSlot) -> Result<Vec<KeyVersion>, OperatorError> {
     let mut found = Vec::new();
@@ -140,11 +152,7 @@ pub(crate) fn all(slot: &StoreSlot) -> Result<Vec<KeyVersion>, OperatorError> {
             return true;
         };
         let entries = decode(row).unwrap_or_default();
-        for (i, (valid_from, value)) in entries.iter().enumerate() {
-            let valid_to = entries.get(i + 1).map(|(from, _)| *from);
-            let version = value.clone().map(|value| Version { value, valid_from: *valid_from, valid_to });
-            found.extend(version.map(|version| (key.to_vec(), version)));
-        }
+        found.extend(versions(&entries).map(|version| (key.to_vec(), version)));
         true
     };
     table.scan(std::ops::Bound::Unbounded, std::ops::Bound::Unbounded, false, &mut visit).map_err(storage)?;

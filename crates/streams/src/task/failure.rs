@@ -9,7 +9,7 @@ use std::any::Any;
 use super::context::Context;
 use super::flow::Flow;
 use super::output::{Output, Partitioning};
-use crate::error::{BoxError, ProcessError, ProcessResult, Raised, SerdeError, TaskError};
+use crate::error::{BoxError, OperatorError, ProcessError, ProcessResult, Raised, SerdeError, TaskError};
 use crate::record::Headers;
 
 /// What a handler decides.
@@ -64,7 +64,7 @@ pub struct ErrorContext<'e> {
     pub source_value: Option<&'e [u8]>,
 }
 
-/// Decides what becomes of a record that could not be read or processed.
+/// Decides what becomes of a record that could not be read, processed or produced.
 pub trait ErrorHandler: Send + Sync {
     /// Returns the decision, and records for dead-letter topics.
     fn handle(&self, context: &ErrorContext<'_>, error: &BoxError) -> (Decision, Vec<DeadLetter>);
@@ -147,6 +147,10 @@ pub(crate) fn handle(context: &Context<'_>, failed: Failed<'_>, error: ProcessEr
         Raised::Here(error_type, error) => (error_type, error),
         Raised::Fatal(error) => return Err(ProcessError::fatal(error)),
     };
+    if matches!(error.downcast_ref(), Some(OperatorError::Storage(_))) {
+        // Skipping records because the disk fails would lose them all.
+        return Err(context.graph.fatal(context.node, context.graph.source.borrow().clone(), error));
+    }
     let (key, value) = match failed {
         Failed::Record(flow) => (flow.key, flow.value),
         Failed::Punctuation => (None, None),

@@ -16,7 +16,7 @@ use super::node::Node;
 use super::output::{Output, Outputs, Partitioning};
 use super::punctuation::Punctuations;
 use crate::config::StreamsConfig;
-use crate::error::{BoxError, ProcessError, ProcessResult, RecordOrigin, TaskError};
+use crate::error::{BoxError, OperatorError, ProcessError, ProcessResult, RecordOrigin, TaskError};
 use crate::operators::JoinClock;
 use crate::record::Headers;
 use crate::state::StoreSlot;
@@ -53,6 +53,8 @@ pub(crate) struct NodeSlot {
     pub stores: Vec<String>,
     /// Whether its errors go to the processing error handler; those of sinks go to their parent's.
     pub handles_errors: bool,
+    /// Records that it got.
+    pub processed: Cell<u64>,
     pub node: RefCell<Box<dyn Node>>,
 }
 
@@ -71,6 +73,18 @@ impl Source {
     /// What punctuators see.
     pub(crate) fn none() -> Self {
         Self { partition: -1, offset: -1, ..Self::default() }
+    }
+
+    /// Becomes a copy of another source, with its key and value only if asked to.
+    pub(crate) fn copy_from(&mut self, other: &Self, with_bytes: bool) {
+        if self.topic != other.topic {
+            self.topic.clone_from(&other.topic);
+        }
+        (self.partition, self.offset) = (other.partition, other.offset);
+        if with_bytes {
+            self.key.clone_from(&other.key);
+            self.value.clone_from(&other.value);
+        }
     }
 
     pub(crate) fn origin(&self) -> Option<RecordOrigin> {
@@ -97,17 +111,48 @@ pub(crate) struct TaskGraph {
     pub commit_requested: Cell<bool>,
     /// What the two sides of each stream-stream join share, by the join's name.
     pub join_clocks: RefCell<BTreeMap<String, Rc<JoinClock>>>,
-}
-
-impl Drop for TaskGraph {
-    /// Stores and the operators that listen to them know each other: that ends here, so that both
-    /// go.
-    fn drop(&mut self) {
-        self.stores.iter().for_each(|store| store.forget_listener());
-    }
+    /// The close time up to which the final results of each store were sent; committed with the offsets.
+    pub emitted: RefCell<BTreeMap<String, i64>>,
+    /// Partition counts of the cluster's topics; `None` in the test driver, where each has one partition.
+    pub partition_counts: Option<Arc<BTreeMap<String, i32>>>,
+    pub punctuated: Cell<u64>,
 }
 
 impl TaskGraph {
+    /// A graph that has stores, but no operators yet.
+    pub(crate) fn new(
+        id: TaskId,
+        config: &Arc<StreamsConfig>,
+        stores: &[Rc<StoreSlot>],
+        global_stores: &[Rc<StoreSlot>],
+        now: i64,
+    ) -> Self {
+        Self {
+            id,
+            config: config.clone(),
+            nodes: Vec::new(),
+            stores: stores.to_vec(),
+            global_stores: global_stores.to_vec(),
+            internal_topics: Vec::new(),
+            outputs: RefCell::default(),
+            source: RefCell::new(Source::none()),
+            punctuations: RefCell::default(),
+            stream_time: Cell::new(-1),
+            wall_clock: Cell::new(now),
+            dropped: Cell::new(0),
+            commit_requested: Cell::new(false),
+            join_clocks: RefCell::default(),
+            emitted: RefCell::default(),
+            partition_counts: None,
+            punctuated: Cell::new(0),
+        }
+    }
+
+    pub(crate) fn partition_count(&self, topic: &str) -> Result<i32, OperatorError> {
+        let count = self.partition_counts.as_ref().map_or(Some(&1), |counts| counts.get(topic));
+        count.copied().ok_or_else(|| OperatorError::UnknownSinkTopic(topic.to_owned()))
+    }
+
     pub(crate) fn context<'t>(&'t self, node: usize, timestamp: i64, headers: &'t Headers) -> Context<'t> {
         Context { graph: self, node, timestamp, headers }
     }
@@ -117,6 +162,7 @@ impl TaskGraph {
     pub(crate) fn process(&self, node: usize, flow: Flow<'_>) -> ProcessResult {
         let context = self.context(node, flow.timestamp, flow.headers);
         let slot = &self.nodes[node];
+        slot.processed.update(|count| count + 1);
         let result = slot.node.borrow_mut().process(&context, flow);
         match result {
             Err(error) if slot.handles_errors => failure::handle(&context, Failed::Record(flow), error),
@@ -137,6 +183,7 @@ impl TaskGraph {
     /// Lets an operator handle a punctuation.
     pub(crate) fn punctuate(&self, node: usize, id: u64, timestamp: i64) -> ProcessResult {
         self.source.replace(Source::none());
+        self.punctuated.update(|count| count + 1);
         let context = self.context(node, timestamp, Headers::NONE);
         let result = self.nodes[node].node.borrow_mut().punctuate(&context, id, timestamp);
         result.or_else(|error| failure::handle(&context, Failed::Punctuation, error))
@@ -149,7 +196,7 @@ impl TaskGraph {
 
     /// Sends a record.
     pub(crate) fn send(&self, output: Output<'_>) {
-        self.outputs.borrow_mut().push(output);
+        self.outputs.borrow_mut().push(output, None);
     }
 
     /// Sends a record to a changelog, to the partition of this task.

@@ -12,6 +12,10 @@ impl Heads {
         self.0.iter().any(|(_, known)| *known == queue)
     }
 
+    pub(crate) fn len(&self) -> usize {
+        self.0.len()
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

@@ -14,6 +14,7 @@ mod graph;
 mod heads;
 mod node;
 mod output;
+mod progress;
 mod punctuation;
 mod sink;
 mod source;
@@ -29,14 +30,15 @@ pub use self::graph::TaskId;
 pub(crate) use self::graph::{NodeSlot, Source, TaskGraph};
 use self::heads::Heads;
 pub(crate) use self::node::{Node, Stateless, Supplier, stateless};
+pub(crate) use self::output::Cause;
 pub use self::output::{Output, Outputs, Partitioning};
-pub(crate) use self::punctuation::Punctuations;
+use self::progress::Progress;
 pub use self::punctuation::{PunctuationId, PunctuationType};
 pub(crate) use self::sink::{FlowWriter, SinkNode, ValueWriter};
 pub use self::sink::{PartitionFn, SinkTopic, TopicFn};
 pub(crate) use self::source::{Queue, Reader, TypedReader};
 pub use self::source::{RawRecord, TimestampExtractor, TimestampFn};
-use crate::error::{ProcessError, Raised, TaskError};
+use crate::error::{BoxError, ProcessError, Raised, TaskError};
 use crate::record::Headers;
 use crate::state::StoreSlot;
 
@@ -98,35 +100,63 @@ impl Task {
 
     /// Adds a record to its partition's queue.
     pub fn add(&mut self, record: RawRecord) -> Result<(), TaskError> {
-        let partition = (record.topic.clone(), record.partition);
-        let queue = match self.inputs.get(&partition) {
-            Some(queue) => *queue,
-            None => {
-                let Some((node, _, reader)) =
-                    self.readers.iter().find(|(_, topics, _)| topics(&record.topic))
-                else {
-                    return Ok(());
-                };
-                self.queues.push(Input { node: *node, queue: reader.queue() });
-                self.inputs.insert(partition, self.queues.len() - 1);
-                self.queues.len() - 1
-            }
-        };
+        self.queue_of(&record.topic, record.partition).map_or(Ok(()), |queue| self.add_to(queue, record))
+    }
+
+    /// Returns the number of a partition's queue; `None` if no source reads the topic.
+    pub(crate) fn queue_of(&mut self, topic: &Arc<str>, partition: i32) -> Option<usize> {
+        let partition = (topic.clone(), partition);
+        if let Some(queue) = self.inputs.get(&partition) {
+            return Some(*queue);
+        }
+        let (node, _, reader) = self.readers.iter().find(|(_, topics, _)| topics(topic))?;
+        self.queues.push(Input { node: *node, queue: reader.queue() });
+        self.inputs.insert(partition, self.queues.len() - 1);
+        Some(self.queues.len() - 1)
+    }
+
+    pub(crate) fn add_to(&mut self, queue: usize, record: RawRecord) -> Result<(), TaskError> {
         self.queues[queue].queue.push(record);
         if self.heads.contains(queue) { Ok(()) } else { self.rank(queue) }
     }
 
-    /// Number of records of a partition that wait.
-    pub fn waiting(&self, topic: &Arc<str>, partition: i32) -> usize {
-        let queue = self.inputs.get(&(topic.clone(), partition));
-        queue.map_or(0, |queue| self.queues[*queue].queue.len())
+    pub(crate) fn queue(&self, queue: usize) -> &dyn Queue {
+        &*self.queues[queue].queue
     }
 
-    /// Forgets the records that wait: they will be added again.
-    pub fn forget_waiting(&mut self) {
-        self.inputs.clear();
-        self.queues.clear();
-        self.heads = Heads::default();
+    /// Returns the number of queues in which records wait.
+    pub(crate) fn filled_queues(&self) -> usize {
+        self.heads.len()
+    }
+
+    /// Returns the metadata to commit with a queue's offset.
+    pub(crate) fn progress(&self, queue: usize) -> String {
+        Progress {
+            partition_time: self.queue(queue).partition_time(),
+            emitted: self.graph.emitted.borrow().clone(),
+        }
+        .encode()
+    }
+
+    /// Continues from committed metadata, so that stream time does not go back and no final result is sent twice.
+    pub(crate) fn resume(&mut self, queue: usize, metadata: &str) {
+        let Some(Progress { partition_time, emitted }) = Progress::decode(metadata) else { return };
+        self.queues[queue].queue.resume(partition_time);
+        self.graph.stream_time.update(|time| time.max(partition_time));
+        for (store, time) in emitted {
+            let known = self.graph.emitted.get_mut().entry(store).or_insert(time);
+            *known = time.max(*known);
+        }
+    }
+
+    /// Asks the production error handler about a record that could not be sent.
+    pub(crate) fn production_failed(&self, cause: Cause, error: BoxError) -> Result<(), TaskError> {
+        self.graph.source.replace(cause.source);
+        let context = self.graph.context(cause.node, cause.timestamp, &cause.headers);
+        let handler = self.graph.config.production_handler();
+        let asked =
+            failure::ask(&context, &*handler, (None, None), "org.apache.kafka.common.KafkaException", error);
+        asked.map_err(|error| self.error(cause.node, error))
     }
 
     /// Reads a queue's first record and gives the queue its place among the others.
@@ -214,6 +244,10 @@ impl Task {
     /// Lets all stores write and forward what they hold back.
     pub fn prepare_commit(&mut self) -> Result<(), TaskError> {
         self.graph.commit_requested.set(false);
+        self.flush_caches()
+    }
+
+    pub(crate) fn flush_caches(&mut self) -> Result<(), TaskError> {
         self.graph.flush_stores().map_err(|error| self.error(usize::MAX, error))
     }
 
@@ -245,5 +279,12 @@ impl Task {
     /// Ends all processors.
     pub fn close(self) {
         self.graph.nodes.iter().for_each(|slot| slot.node.borrow_mut().close());
+    }
+}
+
+impl Drop for Task {
+    /// Breaks the cycle between stores and the operators that listen to them.
+    fn drop(&mut self) {
+        self.graph.stores.iter().for_each(|store| store.forget_listener());
     }
 }

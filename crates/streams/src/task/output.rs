@@ -5,6 +5,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use super::graph::Source;
 use crate::record::Headers;
 
 /// Who chooses the partition of a record.
@@ -43,6 +44,16 @@ struct Entry {
     value: Option<Range<usize>>,
     timestamp: Option<i64>,
     headers: Headers,
+    cause: Option<Box<Cause>>,
+}
+
+/// The origin of a sink's record, kept for the production error handler.
+#[derive(Debug)]
+pub(crate) struct Cause {
+    pub node: usize,
+    pub source: Source,
+    pub timestamp: i64,
+    pub headers: Headers,
 }
 
 /// The records, and the buffer of their bytes.
@@ -66,6 +77,11 @@ impl Outputs {
         })
     }
 
+    /// Takes the causes of the records, in order.
+    pub(crate) fn take_causes(&mut self) -> Vec<Option<Box<Cause>>> {
+        self.entries.iter_mut().map(|entry| entry.cause.take()).collect()
+    }
+
     /// Number of records.
     pub fn len(&self) -> usize {
         self.entries.len()
@@ -82,7 +98,7 @@ impl Outputs {
         self.entries.clear();
     }
 
-    pub(crate) fn push(&mut self, output: Output<'_>) {
+    pub(crate) fn push(&mut self, output: Output<'_>, cause: Option<Box<Cause>>) {
         let key = output.key.map(|key| self.append(key));
         let value = output.value.map(|value| self.append(value));
         self.entries.push(Entry {
@@ -92,6 +108,7 @@ impl Outputs {
             value,
             timestamp: output.timestamp,
             headers: output.headers.clone(),
+            cause,
         });
     }
 

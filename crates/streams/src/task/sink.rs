@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use super::context::Context;
+use super::failure;
 use super::flow::Flow;
 use super::node::Node;
-use super::output::{Output, Partitioning};
+use super::output::{Cause, Output, Partitioning};
 use crate::error::{ProcessResult, SerdeError};
 use crate::record::Record;
 use crate::serde::{Serde, SharedSerde};
@@ -44,7 +45,7 @@ impl<K, V> From<String> for SinkTopic<K, V> {
 
 /// Chooses a partition for each record, given the number of partitions; `None` leaves it to the
 /// producer.
-pub type PartitionFn<K, V> = Arc<dyn Fn(&Record<'_, K, V>) -> Option<i32> + Send + Sync>;
+pub type PartitionFn<K, V> = Arc<dyn Fn(&Record<'_, K, V>, i32) -> Option<i32> + Send + Sync>;
 
 /// Writes a part of a flow; tables' changes need both of their values.
 pub(crate) trait FlowWriter: Send + Sync {
@@ -91,10 +92,15 @@ impl<K: 'static, V: 'static> SinkNode<K, V> {
         }
     }
 
-    fn partitioning(&self, record: &Record<'_, K, V>, has_key: bool) -> Partitioning {
-        if let Some(partition) = self.partitioner.as_ref().and_then(|choose| choose(record)) {
-            return Partitioning::Exact(partition);
-        }
+    /// Returns whether the key and the value are there.
+    fn serialize(&mut self, flow: &Flow<'_>) -> Result<(bool, bool), SerdeError> {
+        self.key_bytes.clear();
+        self.value_bytes.clear();
+        let has_key = write_part(&*self.key, flow.key(), &mut self.key_bytes)?;
+        Ok((has_key, self.value.write(flow, &mut self.value_bytes)?))
+    }
+
+    fn partitioning(&self, has_key: bool) -> Partitioning {
         let prefix =
             if has_key && self.places_by_prefix { self.key.partition_prefix(&self.key_bytes) } else { None };
         prefix.map_or(Partitioning::Producer, Partitioning::KeyPrefix)
@@ -110,10 +116,15 @@ impl<K: 'static, V: 'static> Node for SinkNode<K, V> {
     }
 
     fn process(&mut self, context: &Context<'_>, flow: Flow<'_>) -> ProcessResult {
-        self.key_bytes.clear();
-        self.value_bytes.clear();
-        let has_key = write_part(&*self.key, flow.key(), &mut self.key_bytes)?;
-        let has_value = self.value.write(&flow, &mut self.value_bytes)?;
+        let graph = context.graph;
+        let (has_key, has_value) = match self.serialize(&flow) {
+            Ok(parts) => parts,
+            Err(error) if graph.config.has_production_handler() => {
+                let handler = graph.config.production_handler();
+                return failure::ask(context, &*handler, (flow.key, flow.value), "", Box::new(error));
+            }
+            Err(error) => return Err(error.into()),
+        };
         // Sinks of internal topics see values of other types than `V`; nothing there looks at the
         // record.
         let record =
@@ -122,19 +133,28 @@ impl<K: 'static, V: 'static> Node for SinkNode<K, V> {
             (SinkTopic::Named(_), None) => record,
             _ => record.with_value(flow.value()),
         };
-        let topic = match (&self.topic, &self.full_topic) {
-            (SinkTopic::Chosen(choose), _) => choose(&record).into(),
-            (SinkTopic::Named(_), Some(topic)) => topic.clone(),
-            (SinkTopic::Named(topic), None) => topic.as_str().into(),
+        let topic: &Arc<str> = match (&self.topic, &self.full_topic) {
+            (SinkTopic::Chosen(choose), _) => &choose(&record).into(),
+            (SinkTopic::Named(_), Some(topic)) => topic,
+            (SinkTopic::Named(topic), None) => &topic.as_str().into(),
         };
-        context.graph.send(Output {
-            topic: &topic,
-            partitioning: &self.partitioning(&record, has_key),
+        let chosen = match &self.partitioner {
+            Some(choose) => choose(&record, graph.partition_count(topic)?),
+            None => None,
+        };
+        let output = Output {
+            topic,
+            partitioning: &chosen.map_or_else(|| self.partitioning(has_key), Partitioning::Exact),
             key: has_key.then_some(&self.key_bytes[..]),
             value: has_value.then_some(&self.value_bytes[..]),
             timestamp: Some(flow.timestamp),
             headers: flow.headers,
+        };
+        let cause = graph.config.handles_production_errors().then(|| {
+            let (source, headers) = (graph.source.borrow().clone(), flow.headers.clone());
+            Box::new(Cause { node: context.node, source, timestamp: flow.timestamp, headers })
         });
+        graph.outputs.borrow_mut().push(output, cause);
         Ok(())
     }
 }

@@ -101,6 +101,15 @@ pub(crate) trait Queue {
 
     /// The offset after the last record that was processed or skipped.
     fn position(&self) -> Option<i64>;
+
+    /// The offset of the first record that waits.
+    fn next_offset(&self) -> Option<i64>;
+
+    /// The highest timestamp that was processed; −1 before the first.
+    fn partition_time(&self) -> i64;
+
+    /// Continues with the partition time of an earlier run.
+    fn resume(&mut self, partition_time: i64);
 }
 
 pub(crate) struct TypedReader<K, V> {
@@ -254,5 +263,17 @@ impl<K: 'static, V: 'static> Queue for TypedQueue<K, V> {
 
     fn position(&self) -> Option<i64> {
         self.position
+    }
+
+    fn next_offset(&self) -> Option<i64> {
+        self.head.as_ref().map(|head| &head.raw).or(self.waiting.front()).map(|raw| raw.offset)
+    }
+
+    fn partition_time(&self) -> i64 {
+        self.partition_time
+    }
+
+    fn resume(&mut self, partition_time: i64) {
+        self.partition_time = partition_time;
     }
 }

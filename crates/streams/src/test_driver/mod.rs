@@ -31,8 +31,8 @@ use crate::processor::ProcessorContext;
 use crate::record::Headers;
 use crate::serde::HasSerde;
 use crate::state::{KeyValueStore, SessionStore, StoreEntry, StoreSlot, VersionedStore, WindowStore};
-use crate::task::{Context, RawRecord, Task, TaskId};
-use crate::topology::{InMemory, Topology};
+use crate::task::{Context, RawRecord, Task, TaskGraph, TaskId};
+use crate::topology::Topology;
 
 /// See the module.
 pub struct TopologyTestDriver {
@@ -52,13 +52,13 @@ impl TopologyTestDriver {
     /// Starts the topology at a time of the wall clock, in milliseconds since the epoch.
     pub fn starting_at(topology: &Topology, config: StreamsConfig, now: i64) -> Result<Self, TaskError> {
         let config = Arc::new(config.for_tests());
-        let stores: Vec<Rc<StoreSlot>> = topology.make_global_stores(&config, &InMemory)?;
-        let global = TaskId::GLOBAL;
-        let global =
-            topology.make_task(&topology.global_members(), global, &config, (&stores, now), &InMemory)?;
+        let stores: Vec<Rc<StoreSlot>> = topology.make_global_stores(&config);
+        let global = TaskGraph::new(TaskId::GLOBAL, &config, &[], &stores, now);
+        let global = topology.make_task(&topology.global_members(), global)?;
         let members: Vec<_> = topology.subtopologies().into_iter().flat_map(|(_, members)| members).collect();
         let id = TaskId { subtopology: 0, partition: 0 };
-        let task = topology.make_task(&members, id, &config, (&stores, now), &InMemory)?;
+        let own = topology.make_stores(&members, &config);
+        let task = topology.make_task(&members, TaskGraph::new(id, &config, &own, &stores, now))?;
         Ok(Self { task, global, now, offsets: BTreeMap::new(), produced: Vec::new() })
     }
 
@@ -74,6 +74,15 @@ impl TopologyTestDriver {
         let raw = record.to_raw(topic).map_err(|error| self.error(Box::new(error)))?;
         self.add(raw)?;
         self.process()
+    }
+
+    /// Pipes records one after the other.
+    pub fn pipe_all<K: HasSerde, V: HasSerde>(
+        &mut self,
+        topic: &str,
+        records: impl IntoIterator<Item = TestRecord<K, V>>,
+    ) -> Result<(), TaskError> {
+        records.into_iter().try_for_each(|record| self.pipe(topic, record))
     }
 
     /// Puts records of changelogs into the stores, as happens when an application starts anew.

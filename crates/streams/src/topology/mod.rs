@@ -18,7 +18,6 @@ pub use self::describe::TopologyDescription;
 use self::groups::Groups;
 pub(crate) use self::hash_order::hash_order;
 pub(crate) use self::processors::whole_name;
-pub(crate) use self::tasks::{InMemory, Tables};
 use crate::config::StreamsConfig;
 use crate::error::TopologyError;
 use crate::state::{StoreBuilder, StoreKind};
@@ -58,6 +57,8 @@ pub enum OffsetReset {
     Earliest,
     /// After the last record.
     Latest,
+    /// At the first record that is not older than this.
+    ByDuration(std::time::Duration),
     /// Nowhere: the application fails.
     None,
 }
@@ -187,7 +188,7 @@ impl Topology {
         let repartition = repartition.map(|(name, partitions)| InternalTopic {
             name: full(name),
             partitions: *partitions,
-            settings: repartition_settings(),
+            settings: repartition_settings().into_iter().chain(config.topic_settings.clone()).collect(),
         });
         let logged = self.stores.iter().filter(|store| {
             store.spec.logged && store.source_topic.is_none() && !store.processors.is_empty()
@@ -195,11 +196,19 @@ impl Topology {
         let changelogs = logged.map(|store| InternalTopic {
             name: full(&format!("{}-changelog", store.spec.name)),
             partitions: None,
-            settings: create_time(store.spec.changelog_settings()),
+            settings: create_time(store.spec.changelog_settings(config)),
         });
         let mut topics: Vec<_> = repartition.chain(changelogs).collect();
         topics.sort_by(|a, b| a.name.cmp(&b.name));
         topics
+    }
+
+    /// Returns the descriptions of all stores, global ones included.
+    pub(crate) fn store_specs(&self) -> impl Iterator<Item = &StoreBuilder> {
+        self.stores
+            .iter()
+            .map(|store| &*store.spec)
+            .chain(self.global_stores.iter().map(|store| &*store.spec))
     }
 
     /// How much history a versioned store keeps.

@@ -8,72 +8,23 @@ use std::sync::Arc;
 use super::processors::whole_name;
 use super::{NodeKind, StoreEntry, Topics, Topology, hash_order};
 use crate::config::StreamsConfig;
-use crate::error::{BoxError, TaskError};
-use crate::state::{NewTables, StoreBuilder, StoreSlot, TableError};
-use crate::task::{
-    Context, Flow, Node, NodeSlot, Outputs, Punctuations, Reader, Source, SourceTopics, Stateless, Task,
-    TaskGraph, TaskId,
-};
-
-/// Where the rows of a task's stores lie.
-pub(crate) trait Tables {
-    /// The tables of a store. `changelog` is the topic from which it is read back.
-    fn of_store(
-        &self,
-        task: TaskId,
-        store: &StoreBuilder,
-        changelog: Option<&str>,
-    ) -> Result<NewTables, TableError>;
-}
-
-/// Everything in memory.
-pub(crate) struct InMemory;
-
-impl Tables for InMemory {
-    fn of_store(&self, _: TaskId, _: &StoreBuilder, _: Option<&str>) -> Result<NewTables, TableError> {
-        Ok(NewTables::in_memory())
-    }
-}
+use crate::error::TaskError;
+use crate::state::StoreSlot;
+use crate::task::{Context, Flow, Node, NodeSlot, Reader, SourceTopics, Stateless, Task, TaskGraph};
 
 impl Topology {
-    /// Makes the stores that all tasks of a thread share.
-    pub(crate) fn make_global_stores(
-        &self,
-        config: &StreamsConfig,
-        tables: &dyn Tables,
-    ) -> Result<Vec<Rc<StoreSlot>>, TaskError> {
-        let id = TaskId::GLOBAL;
-        let specs = self.global_stores.iter().map(|store| &store.spec);
-        specs.map(|spec| open(spec, (None, None), config, tables, id).map(Rc::new)).collect()
+    /// Makes the stores that all tasks of a thread share, empty and in memory.
+    pub(crate) fn make_global_stores(&self, config: &StreamsConfig) -> Vec<Rc<StoreSlot>> {
+        let specs = self.global_stores.iter().map(|store| store.spec.clone());
+        specs.map(|spec| Rc::new(StoreSlot::new(spec, (None, None), config))).collect()
     }
 
-    /// Makes a task of these nodes.
-    pub(crate) fn make_task(
-        &self,
-        members: &[usize],
-        id: TaskId,
-        config: &Arc<StreamsConfig>,
-        (global_stores, now): (&[Rc<StoreSlot>], i64),
-        tables: &dyn Tables,
-    ) -> Result<Task, TaskError> {
-        let stores = self.open_stores(members, id, config, tables)?;
-        let graph = TaskGraph {
-            id,
-            config: config.clone(),
-            nodes: self.make_nodes(members),
-            stores,
-            global_stores: global_stores.to_vec(),
-            internal_topics: self.internal_topics.keys().cloned().collect(),
-            outputs: RefCell::new(Outputs::default()),
-            source: RefCell::new(Source::none()),
-            punctuations: RefCell::new(Punctuations::default()),
-            stream_time: Cell::new(-1),
-            wall_clock: Cell::new(now),
-            dropped: Cell::new(0),
-            commit_requested: Cell::new(false),
-            join_clocks: RefCell::default(),
-        };
-        Task::new(graph, self.readers(members, config))
+    /// Makes a task of these nodes and initializes its processors.
+    pub(crate) fn make_task(&self, members: &[usize], mut graph: TaskGraph) -> Result<Task, TaskError> {
+        graph.nodes = self.make_nodes(members);
+        graph.internal_topics = self.internal_topics.keys().cloned().collect();
+        let readers = self.readers(members, &graph.config);
+        Task::new(graph, readers)
     }
 
     fn make_nodes(&self, members: &[usize]) -> Vec<NodeSlot> {
@@ -94,6 +45,7 @@ impl Topology {
                 children: Vec::new(),
                 stores,
                 handles_errors,
+                processed: Cell::new(0),
                 node: RefCell::new(made),
             }
         };
@@ -108,14 +60,8 @@ impl Topology {
         nodes
     }
 
-    /// Opens the members' stores in the order in which they are flushed later.
-    fn open_stores(
-        &self,
-        members: &[usize],
-        id: TaskId,
-        config: &StreamsConfig,
-        tables: &dyn Tables,
-    ) -> Result<Vec<Rc<StoreSlot>>, TaskError> {
+    /// Makes the members' stores, empty and in memory, in the order in which they are flushed.
+    pub(crate) fn make_stores(&self, members: &[usize], config: &StreamsConfig) -> Vec<Rc<StoreSlot>> {
         let mut opened: Vec<Rc<StoreSlot>> = Vec::new();
         for &member in members {
             let NodeKind::Processor { stores, .. } = &self.nodes[member].kind else {
@@ -128,11 +74,11 @@ impl Topology {
                     let source =
                         entry.source_topic.as_ref().map(|topic| self.full_topic(topic, config).into());
                     let topics = (entry.changelog(config), source);
-                    opened.push(Rc::new(open(&entry.spec, topics, config, tables, id)?));
+                    opened.push(Rc::new(StoreSlot::new(entry.spec.clone(), topics, config)));
                 }
             }
         }
-        Ok(opened)
+        opened
     }
 
     fn readers(
@@ -179,19 +125,4 @@ impl StoreEntry {
         let is_written = self.spec.logged && self.source_topic.is_none();
         is_written.then(|| format!("{}-{}-changelog", config.application_id, self.spec.name).into())
     }
-}
-
-fn open(
-    spec: &Arc<StoreBuilder>,
-    topics: (Option<Arc<str>>, Option<Arc<str>>),
-    config: &StreamsConfig,
-    tables: &dyn Tables,
-    task: TaskId,
-) -> Result<StoreSlot, TaskError> {
-    let new = tables.of_store(task, spec, topics.1.as_deref().or(topics.0.as_deref()));
-    let opened = new.and_then(|new| StoreSlot::new(spec.clone(), topics, config, new));
-    opened.map_err(|error| {
-        let cause: BoxError = format!("store {} cannot be opened: {error}", spec.name).into();
-        TaskError { task: task.to_string(), node: None, origin: None, cause }
-    })
 }

@@ -1,91 +1,133 @@
-//! An application of `klamm-streams` against a running broker: nothing is lost or counted twice while its instances come and go.
+//! Applications of `klamm-streams` against a running broker.
 
-use std::collections::BTreeMap;
-use std::path::Path;
+mod failures;
+mod moves;
+mod queries;
+
 use std::time::Duration;
 
 use klamm_client::{
-    Admin, AdminConfig, Consumer, ConsumerConfig, Event, NewTopic, Producer, ProducerConfig, ProducerRecord,
-    StartAt, TopicPartition,
+    Consumer, ConsumerConfig, Event, NewTopic, Producer, ProducerConfig, ProducerRecord, StartAt,
+    TopicPartition,
 };
-use klamm_streams::{BoxError, KafkaStreams, State, StreamsBuilder, StreamsConfig};
+use klamm_streams::{
+    BoxError, HasSerde, KStream, Position, Streams, StreamsBuilder, StreamsConfig, Topology,
+};
+use tempfile::TempDir;
 
 use crate::Broker;
 
-const PARTITIONS: i32 = 4;
-const KEYS: usize = 100;
-/// Records of one of the three parts of the test.
-const PART: usize = 5000;
+type Outcome<T = ()> = Result<T, BoxError>;
 
-/// One instance of an application that counts values.
-fn start(broker: &Broker, state_dir: &Path) -> Result<KafkaStreams, BoxError> {
-    let builder = StreamsBuilder::new();
-    builder
-        .stream::<String, String>("numbers")
-        .group_by(|_, value| value.clone())
-        .count("totals")
-        .to_stream()
-        .to("totals");
-    let mut config = StreamsConfig::new("counting", &broker.address);
-    config.commit_interval = Some(Duration::from_millis(200));
-    config.stream_threads = 2;
-    config.state_dir = state_dir.to_owned();
-    let streams = KafkaStreams::start(builder.build()?, config)?;
-    assert_eq!(streams.wait_until_running(), State::Running);
-    Ok(streams)
+const PARTITIONS: i32 = 2;
+const PATIENCE: Duration = Duration::from_secs(120);
+const EXACTLY_ONCE: (&str, &str) = ("processing.guarantee", "exactly_once_v2");
+const NO_CACHE: (&str, &str) = ("statestore.cache.max.bytes", "0");
+
+/// A broker with the topics `in`, `other` and `out`, whose groups rebalance quickly.
+struct Stage {
+    broker: Broker,
+    producer: Producer,
+    folder: TempDir,
 }
 
-async fn send(producer: &Producer, from: usize) -> Result<(), BoxError> {
-    for number in from..from + PART {
-        let (key, value) = (number.to_string(), (number % KEYS).to_string());
-        producer.send(ProducerRecord::new("numbers").key(&key).value(&value)).await?;
+impl Stage {
+    async fn new() -> Outcome<Self> {
+        let folder = tempfile::tempdir()?;
+        let broker = Broker::start_with(&[
+            &format!("--data={}", folder.path().join("data").display()),
+            "--set=group.streams.initial.rebalance.delay.ms=0",
+            "--set=group.streams.assignment.interval.ms=0",
+            "--set=group.streams.min.heartbeat.interval.ms=100",
+            "--set=group.streams.heartbeat.interval.ms=100",
+            "--set=transaction.state.log.num.partitions=1",
+        ]);
+        let producer = Producer::new(ProducerConfig::new(&broker.address)?)?;
+        let topics = ["in", "other", "out"]
+            .map(|name| NewTopic { partitions: Some(PARTITIONS), ..NewTopic::new(name) });
+        producer.admin().create_topics(&topics, false).await?;
+        Ok(Self { broker, producer, folder })
     }
-    producer.flush().await;
-    Ok(())
-}
 
-/// Reads the latest total of each key until they add up to `sum`.
-async fn totals(broker: &Broker, sum: usize) -> Result<BTreeMap<String, i64>, BoxError> {
-    let mut consumer = Consumer::new(ConsumerConfig::new(&broker.address)?)?;
-    let partitions = (0..PARTITIONS).map(|partition| TopicPartition::new("totals", partition));
-    consumer.assign(partitions.map(|partition| (partition, StartAt::Earliest)))?;
-    let mut totals = BTreeMap::new();
-    while totals.values().sum::<i64>() < sum as i64 {
-        if let Event::Records(records) = consumer.next().await? {
+    /// Returns the settings of the instance of this name.
+    fn config(&self, instance: &str, settings: &[(&str, &str)]) -> StreamsConfig {
+        let mut config = StreamsConfig::new("app", &self.broker.address);
+        config.commit_interval = Some(Duration::from_millis(50));
+        config.state_dir = self.folder.path().join(instance);
+        config.set("application.server", &format!("{instance}:1")).unwrap();
+        settings.iter().for_each(|(name, value)| config.set(name, value).unwrap());
+        config
+    }
+
+    /// Sends keys, values and timestamps.
+    async fn send(&self, topic: &str, records: &[(&str, &str, i64)]) -> Outcome<Position> {
+        let (mut deliveries, mut position) = (Vec::new(), Position::new());
+        for (key, value, time) in records {
+            deliveries.push(
+                self.producer
+                    .send(ProducerRecord::new(topic).key(key).value(value).timestamp_ms(*time))
+                    .await?,
+            );
+        }
+        for delivery in deliveries {
+            let delivered = delivery.await?;
+            position.insert(TopicPartition::new(topic, delivered.partition), delivered.offset.unwrap());
+        }
+        Ok(position)
+    }
+
+    /// Waits for at least so many committed records, and returns them.
+    async fn read<V: HasSerde>(&self, topic: &str, count: usize) -> Outcome<Vec<(String, V)>> {
+        let mut config = ConsumerConfig::new(&self.broker.address)?;
+        config.set("isolation.level", "read_committed")?;
+        let mut consumer = Consumer::new(config)?;
+        consumer.assign(
+            (0..PARTITIONS).map(|partition| (TopicPartition::new(topic, partition), StartAt::Earliest)),
+        )?;
+        let mut read = Vec::new();
+        while read.len() < count {
+            let Event::Records(records) = tokio::time::timeout(PATIENCE, consumer.next()).await?? else {
+                continue;
+            };
             for record in &records {
                 let record = record?;
-                let key = String::from_utf8(record.key.unwrap_or_default().to_vec())?;
-                totals.insert(key, i64::from_be_bytes(record.value.unwrap_or_default().try_into()?));
+                let key = String::from_utf8_lossy(record.key.unwrap()).into_owned();
+                read.push((key, V::serde().deserialize(record.value.unwrap())?));
             }
         }
+        Ok(read)
     }
-    Ok(totals)
+
+    /// Waits for at least so many counts in `out`, and returns them without their keys.
+    async fn counts(&self, count: usize) -> Outcome<Vec<i64>> {
+        Ok(self.read("out", count).await?.into_iter().map(|(_, count)| count).collect())
+    }
 }
 
-#[test]
-fn counts_are_exact_while_instances_of_an_application_come_and_go() -> Result<(), BoxError> {
-    let folder = tempfile::tempdir()?;
-    let broker = Broker::start(&folder.path().join("data"));
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let producer = runtime.block_on(async {
-        let admin = Admin::new(AdminConfig::new(&broker.address)?);
-        let topic = |name: &str| NewTopic { partitions: Some(PARTITIONS), ..NewTopic::new(name) };
-        admin.create_topics(&[topic("numbers"), topic("totals")], false).await?;
-        let producer = Producer::new(ProducerConfig::new(&broker.address)?)?;
-        send(&producer, 0).await?;
-        Ok::<_, BoxError>(producer)
-    })?;
+/// Builds a topology that begins with the topic `in`.
+fn topology(build: impl FnOnce(KStream<String, String>, &StreamsBuilder)) -> Topology {
+    let builder = StreamsBuilder::new();
+    build(builder.stream("in"), &builder);
+    builder.build().unwrap()
+}
 
-    let first = start(&broker, &folder.path().join("one"))?;
-    let second = start(&broker, &folder.path().join("two"))?;
-    runtime.block_on(send(&producer, PART))?;
-    first.close()?;
-    runtime.block_on(send(&producer, 2 * PART))?;
+fn counting() -> Topology {
+    topology(|input, _| input.group_by_key().count("counts").to_stream().to("out"))
+}
 
-    let waiting = async { tokio::time::timeout(Duration::from_secs(120), totals(&broker, 3 * PART)).await };
-    let totals = runtime.block_on(waiting)??;
-    assert_eq!(totals.len(), KEYS);
-    assert!(totals.values().all(|total| *total == (3 * PART / KEYS) as i64), "{totals:?}");
-    second.close()?;
-    Ok(())
+/// Asks until there is an answer.
+async fn eventually<T>(mut ask: impl AsyncFnMut() -> Option<T>) -> T {
+    let asking = async {
+        loop {
+            match ask().await {
+                Some(answer) => return answer,
+                None => tokio::time::sleep(Duration::from_millis(10)).await,
+            }
+        }
+    };
+    tokio::time::timeout(PATIENCE, asking).await.expect("the condition is reached")
+}
+
+fn metric(streams: &Streams, name: &str) -> f64 {
+    streams.metrics().iter().filter(|metric| metric.name == name).map(|metric| metric.value).sum()
 }

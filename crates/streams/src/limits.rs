@@ -1,0 +1,41 @@
+//! Bounds of the stores and of the runtime that are not settings.
+
+use std::time::Duration;
+
+/// The longest key of a store on disk; the tree's own limit is 65,535 bytes.
+pub(crate) const KEY_BYTES_MAX: usize = 65_000;
+/// Store files that an instance keeps open.
+pub(crate) const OPEN_FILES_MAX: usize = 512;
+/// The size of the files that a compaction writes, which bounds the work of most compactions.
+pub(crate) const FILE_BYTES: u64 = 16 << 20;
+/// Sorted runs that a table collects during a restore before they are merged.
+pub(crate) const RUNS_WHILE_RESTORING_MAX: usize = 48;
+/// Housekeeping saves a store that is so many changelog records ahead of its checkpoint.
+pub(crate) const UNSAVED_OFFSETS_MAX: i64 = 10_000;
+/// How often stores are saved and old task folders are looked for.
+pub(crate) const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Records that a task processes before the next task has its turn.
+pub(crate) const RUN_MAX: usize = 512;
+/// A round over all tasks that takes longer makes the runs shorter, so that commits and queries are on time.
+pub(crate) const ROUND_MAX: Duration = Duration::from_millis(20);
+/// Changelog records that are restored between two rounds.
+pub(crate) const RESTORED_PER_ROUND: u64 = 4096;
+/// A partition is paused while its task holds so many unprocessed bytes of it.
+pub(crate) const BUFFERED_BYTES_MAX: usize = 512 << 10;
+/// The longest wait of an idle thread.
+pub(crate) const IDLE_MAX: Duration = Duration::from_millis(100);
+/// The pause before a failed look-up or a failed transaction is tried again.
+pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// How often partition counts are looked up, and the committed offsets that standbys of source tables follow.
+pub(crate) const LOOKUP_INTERVAL: Duration = Duration::from_secs(30);
+/// How often a thread publishes its metrics.
+pub(crate) const METRICS_INTERVAL: Duration = Duration::from_millis(500);
+/// How long a source topic may be missing; the coordinator may not have heard of a new one yet.
+pub(crate) const MISSING_TOPIC_PATIENCE: Duration = Duration::from_secs(10);
+/// How long a closing thread waits for brokers.
+pub(crate) const CLOSE_PATIENCE: Duration = Duration::from_secs(30);
+/// How long a thread waits for brokers to hear of an abort, and of its leaving.
+pub(crate) const FAREWELL_PATIENCE: Duration = Duration::from_secs(5);
+/// A thread waits for acknowledgements when one slow partition keeps so many records unsettled.
+pub(crate) const UNSETTLED_MAX: usize = 1 << 17;

@@ -1,0 +1,198 @@
+//! A running task and its input partitions.
+//!
+//! Fetched batches wait here as they came, and are decoded one at a time. Records are processed in
+//! the order of their timestamps, so a task waits while one of its partitions has records on the broker
+//! and none here.
+
+use std::collections::VecDeque;
+
+use klamm_client::{Consumer, GroupOffset, Records, TopicPartition};
+use tokio::time::Instant;
+
+use super::StreamsError;
+use super::state_dir::TaskStores;
+use crate::limits::BUFFERED_BYTES_MAX;
+use crate::record::{Header, Headers};
+use crate::task::{RawRecord, Task};
+
+pub(super) struct Active {
+    pub task: Task,
+    pub stores: TaskStores,
+    pub inputs: Vec<Input>,
+    pub processed: u64,
+    /// Whether the task has sent records since its last commit.
+    pub has_sent: bool,
+    /// Whether one of its topics has gained its partition; the task restarts after the next commit.
+    pub has_new_inputs: bool,
+}
+
+pub(super) struct Input {
+    pub partition: TopicPartition,
+    pub committed: Option<i64>,
+    pub consumed_records: u64,
+    pub consumed_bytes: u64,
+    /// The number of the partition's queue in the task.
+    queue: usize,
+    batches: VecDeque<Records>,
+    buffered_bytes: usize,
+    is_paused: bool,
+    /// The offset behind everything that was fetched, transaction markers included.
+    fetched_to: Option<i64>,
+    /// Since when the broker has had no more records.
+    at_end_since: Option<Instant>,
+}
+
+impl Active {
+    pub(super) fn new(task: Task, stores: TaskStores) -> Self {
+        Self { task, stores, inputs: Vec::new(), processed: 0, has_sent: false, has_new_inputs: false }
+    }
+
+    pub(super) fn add_input(&mut self, partition: TopicPartition, committed: Option<&GroupOffset>) {
+        let queue = self.task.queue_of(&partition.topic, partition.partition);
+        let queue = queue.expect("a task has a source for each topic of its sub-topology");
+        self.task.resume(queue, committed.map_or("", |committed| &committed.metadata));
+        let committed = committed.map(|committed| committed.offset);
+        self.inputs.push(Input {
+            partition,
+            committed,
+            consumed_records: 0,
+            consumed_bytes: 0,
+            queue,
+            batches: VecDeque::new(),
+            buffered_bytes: 0,
+            is_paused: false,
+            fetched_to: committed,
+            at_end_since: None,
+        });
+    }
+
+    /// Processes up to so many records. Returns their number.
+    pub(super) fn process(&mut self, count_max: usize, now_ms: i64) -> Result<usize, StreamsError> {
+        self.task.punctuate(now_ms)?;
+        let mut count = 0;
+        while count < count_max && self.fill_queues()? {
+            let filled = self.task.filled_queues();
+            while count < count_max && self.task.filled_queues() == filled {
+                self.task.process(now_ms)?;
+                count += 1;
+            }
+        }
+        self.processed += count as u64;
+        Ok(count)
+    }
+
+    /// Decodes the next batch of each empty queue. Returns whether the task may process a record.
+    fn fill_queues(&mut self) -> Result<bool, StreamsError> {
+        let idle_max = u128::try_from(self.task.graph.config.task_idle_ms_max);
+        let mut is_ready = true;
+        for input in &mut self.inputs {
+            if let (false, Ok(idle_max)) = (input.fill(&mut self.task)?, idle_max) {
+                is_ready &= input.at_end_since.is_some_and(|since| since.elapsed().as_millis() >= idle_max);
+            }
+        }
+        Ok(is_ready && self.task.has_records())
+    }
+
+    /// Returns the offsets to commit. A task that has only sent records names its offsets, too, since
+    /// the coordinator fences a zombie by them.
+    pub(super) fn offsets(&self) -> impl Iterator<Item = (TopicPartition, GroupOffset)> {
+        self.inputs.iter().filter_map(|input| {
+            let offset = input
+                .position(&self.task)
+                .filter(|offset| self.has_sent || Some(*offset) != input.committed)?;
+            let metadata = self.task.progress(input.queue);
+            Some((input.partition.clone(), GroupOffset { metadata, ..GroupOffset::new(offset) }))
+        })
+    }
+
+    pub(super) fn note_committed(&mut self) {
+        self.has_sent = false;
+        for input in &mut self.inputs {
+            let Some(position) = input.position(&self.task) else { continue };
+            input.committed = Some(position);
+            let stores = self.stores.slots.iter();
+            let mirrors = stores.filter(|store| store.restored_from.as_ref() == Some(&input.partition.topic));
+            mirrors.for_each(|store| store.offset.set(position));
+        }
+    }
+
+    /// Returns whether the offset of at least one input is known, so that a commit can be fenced.
+    pub(super) fn is_positioned(&self) -> bool {
+        self.inputs.iter().any(|input| input.fetched_to.is_some())
+    }
+
+    pub(super) fn cached_bytes(&self) -> usize {
+        self.stores.slots.iter().map(|store| store.cached_bytes()).sum()
+    }
+
+    /// Stops reading, closes the processors and returns the stores.
+    pub(super) fn close(self, consumer: &Consumer) -> TaskStores {
+        self.inputs.iter().for_each(|input| consumer.unassign(&input.partition));
+        self.task.close();
+        self.stores
+    }
+}
+
+impl Input {
+    pub(super) fn push(&mut self, records: Records) {
+        (self.fetched_to, self.at_end_since) = (Some(records.next_offset()), None);
+        self.buffered_bytes += records.size();
+        self.batches.push_back(records);
+    }
+
+    pub(super) fn reach_end(&mut self, offset: i64) {
+        self.fetched_to = Some(offset);
+        self.at_end_since.get_or_insert_with(Instant::now);
+    }
+
+    /// Pauses the partition while many of its records wait, and resumes it afterwards.
+    pub(super) fn throttle(&mut self, consumer: &Consumer) -> Result<(), StreamsError> {
+        let is_full = self.buffered_bytes >= BUFFERED_BYTES_MAX;
+        let partition = std::slice::from_ref(&self.partition);
+        match (std::mem::replace(&mut self.is_paused, is_full), is_full) {
+            (false, true) => consumer.pause(partition)?,
+            (true, false) => consumer.resume(partition)?,
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Returns whether the queue has records afterwards.
+    fn fill(&mut self, task: &mut Task) -> Result<bool, StreamsError> {
+        while task.queue(self.queue).len() == 0 {
+            let Some(batch) = self.batches.pop_front() else { return Ok(false) };
+            self.buffered_bytes -= batch.size();
+            self.consumed_bytes += batch.size() as u64;
+            for record in &batch {
+                let record = raw_record(&self.partition, record?);
+                self.consumed_records += 1;
+                task.add_to(self.queue, record)?;
+            }
+        }
+        Ok(true)
+    }
+
+    /// Returns the offset of the next record to process, once it is known.
+    pub(super) fn position(&self, task: &Task) -> Option<i64> {
+        let fetched = || self.batches.iter().flatten().flatten().next().map(|record| record.offset);
+        task.queue(self.queue).next_offset().or_else(fetched).or(self.fetched_to)
+    }
+}
+
+pub(super) fn raw_record(partition: &TopicPartition, record: klamm_client::Record<'_>) -> RawRecord {
+    RawRecord {
+        topic: partition.topic.clone(),
+        partition: partition.partition,
+        offset: record.offset,
+        timestamp: record.timestamp,
+        key: record.key.map(<[u8]>::to_vec),
+        value: record.value.map(<[u8]>::to_vec),
+        headers: headers(record.headers),
+    }
+}
+
+pub(super) fn headers(headers: klamm_client::Headers<'_>) -> Headers {
+    headers
+        .map(|it| Header { name: it.key_str().into_owned(), value: it.value.map(<[u8]>::to_vec) })
+        .collect()
+}

@@ -1,0 +1,195 @@
+//! The state that the threads of an instance and its handle share. No lock is taken for a record.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use klamm_client::StreamsEndpoint;
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+use tokio::sync::{mpsc, oneshot, watch};
+
+use super::metrics::Report;
+use super::plan::{PartitionCounts, Plan};
+use super::state_dir::{StateDir, check_name};
+use super::thread::{Orders, Question};
+use super::{Environment, StreamsError};
+use crate::config::StreamsConfig;
+use crate::error::TopologyError;
+use crate::limits::CLOSE_PATIENCE;
+use crate::serde::Uuid;
+use crate::topology::Topology;
+
+/// The state of an instance, with the numbers of Kafka's `client-state` metric.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum State {
+    /// A thread waits for its tasks or restores their stores.
+    Rebalancing = 1,
+    /// All threads run all their active tasks.
+    Running,
+    /// The instance is closing.
+    PendingShutdown,
+    /// The instance has closed.
+    NotRunning,
+    /// A thread has failed, and the others are closing.
+    PendingError,
+    /// The instance has ended with an error.
+    Error,
+}
+
+impl State {
+    /// Returns whether all threads have ended.
+    pub fn has_ended(self) -> bool {
+        matches!(self, Self::NotRunning | Self::Error)
+    }
+}
+
+pub(super) struct Application {
+    pub topology: Topology,
+    pub config: Arc<StreamsConfig>,
+    pub environment: Arc<dyn Environment>,
+    pub dir: Arc<StateDir>,
+    /// Made by the first thread, so that all match patterns against the same topics.
+    pub plan: OnceLock<Arc<Plan>>,
+    /// The runtime for heartbeats, so that a busy stream thread stays in its group.
+    pub background: OnceLock<Handle>,
+    pub is_paused: AtomicBool,
+    pub state: watch::Sender<State>,
+    thread_count: AtomicUsize,
+    board: Mutex<Board>,
+}
+
+#[derive(Default)]
+pub(super) struct Board {
+    pub threads: BTreeMap<usize, ThreadLink>,
+    pub endpoints: Vec<StreamsEndpoint>,
+    pub counts: Arc<PartitionCounts>,
+    pub failed_threads: u64,
+    pub error: Option<StreamsError>,
+    has_failed: bool,
+    is_closing: bool,
+}
+
+pub(super) struct ThreadLink {
+    pub questions: mpsc::UnboundedSender<Question>,
+    /// Takes the time that the thread has for closing; `None` once it was told to.
+    pub stop: Option<oneshot::Sender<Duration>>,
+    pub report: Report,
+}
+
+impl Application {
+    pub(super) fn new(
+        topology: Topology,
+        config: StreamsConfig,
+        environment: Arc<dyn Environment>,
+    ) -> Result<Arc<Self>, StreamsError> {
+        if topology.nodes.is_empty() {
+            return Err(TopologyError::InvalidArgument("the topology reads no topic".to_owned()).into());
+        }
+        topology.store_specs().try_for_each(|store| check_name("a store's name", &store.name))?;
+        config.check_clients()?;
+        Ok(Arc::new(Self {
+            dir: Arc::new(StateDir::open(&config, Uuid(environment.random()))?),
+            topology,
+            config: Arc::new(config),
+            environment,
+            plan: OnceLock::new(),
+            background: OnceLock::new(),
+            is_paused: AtomicBool::new(false),
+            state: watch::Sender::new(State::Rebalancing),
+            thread_count: AtomicUsize::new(0),
+            board: Mutex::default(),
+        }))
+    }
+
+    /// Returns the start of the transactional ids, and the default of `client.id`.
+    pub(super) fn process_name(&self) -> String {
+        format!("{}-{}", self.config.application_id, self.dir.process_id)
+    }
+
+    pub(super) fn client_id(&self) -> String {
+        self.config.client_id.clone().unwrap_or_else(|| self.process_name())
+    }
+
+    pub(super) fn thread_name(&self, number: usize) -> String {
+        format!("{}-StreamThread-{number}", self.client_id())
+    }
+
+    /// Returns one thread's part of a budget of the instance.
+    pub(super) fn share(&self, bytes: usize) -> usize {
+        bytes / self.thread_count.load(Ordering::Relaxed).max(1)
+    }
+
+    pub(super) fn read<T>(&self, read: impl FnOnce(&Board) -> T) -> T {
+        read(&self.board.lock())
+    }
+
+    /// Changes the board, and derives the instance's state from it.
+    pub(super) fn change<T>(&self, change: impl FnOnce(&mut Board) -> T) -> T {
+        let mut board = self.board.lock();
+        let result = change(&mut board);
+        self.thread_count.store(board.threads.len(), Ordering::Relaxed);
+        let state = board.state();
+        if state.has_ended() {
+            self.dir.unlock();
+        }
+        if self.state.send_if_modified(|known| std::mem::replace(known, state) != state) {
+            tracing::info!(application = self.config.application_id, ?state, "the state has changed");
+        }
+        result
+    }
+
+    /// Waits for a state that `is_reached` accepts, or for the instance's end.
+    pub(super) async fn wait_for(&self, is_reached: impl Fn(State) -> bool) -> State {
+        let mut states = self.state.subscribe();
+        let reached = states.wait_for(|state| is_reached(*state) || state.has_ended()).await;
+        *reached.expect("the application holds the sender")
+    }
+}
+
+impl Board {
+    /// Makes room for a thread under the lowest free number; `None` if the instance is closing.
+    pub(super) fn enlist(&mut self) -> Option<Orders> {
+        let number = (1..=self.threads.len() + 1).find(|number| !self.threads.contains_key(number))?;
+        let ((questions, asked), (stop, stopped)) = (mpsc::unbounded_channel(), oneshot::channel());
+        (!self.is_closing).then(|| {
+            self.threads
+                .insert(number, ThreadLink { questions, stop: Some(stop), report: Report::default() });
+            Orders { number, questions: asked, stop: stopped }
+        })
+    }
+
+    pub(super) fn close(&mut self, patience: Duration) {
+        self.is_closing = true;
+        self.threads.values_mut().for_each(|thread| thread.stop(patience));
+    }
+
+    /// Removes a thread that has ended. Its error ends the instance.
+    pub(super) fn dismiss(&mut self, number: usize, result: Result<(), StreamsError>) {
+        self.threads.remove(&number);
+        if let Err(error) = result {
+            self.has_failed = true;
+            self.error.get_or_insert(error);
+            self.close(CLOSE_PATIENCE);
+        }
+    }
+
+    fn state(&self) -> State {
+        match (self.is_closing, self.has_failed, self.threads.is_empty()) {
+            (false, ..) if self.threads.values().all(|thread| thread.report.is_running) => State::Running,
+            (false, ..) => State::Rebalancing,
+            (true, false, false) => State::PendingShutdown,
+            (true, false, true) => State::NotRunning,
+            (true, true, false) => State::PendingError,
+            (true, true, true) => State::Error,
+        }
+    }
+}
+
+impl ThreadLink {
+    pub(super) fn stop(&mut self, patience: Duration) {
+        // A thread that has just ended no longer listens.
+        let _ = self.stop.take().map(|stop| stop.send(patience));
+    }
+}

@@ -1,0 +1,108 @@
+//! The facts that tasks need before they restore and run. They are looked up in the background, since
+//! a former owner's open transaction can hold them up.
+//!
+//! The order matters. Committed offsets come first, and the coordinator withholds them while a
+//! transaction may still change them. The changelogs' high watermarks come second, so they lie beyond
+//! every record that belongs to those offsets.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use klamm_client::{
+    Admin, AdminError, ErrorCode, GroupOffset, IsolationLevel, OffsetSpec, Refusal, TopicPartition,
+};
+
+use super::plan::{PartitionCounts, Plan};
+use crate::state::StoreSlot;
+use crate::task::TaskId;
+
+/// Why a thread has a task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Role {
+    Active,
+    Standby,
+}
+
+#[derive(Default)]
+pub(super) struct Lookup {
+    pub tasks: BTreeMap<TaskId, Role>,
+    pub counts: Arc<PartitionCounts>,
+    pub topic_ids: BTreeMap<Arc<str>, String>,
+    pub committed: BTreeMap<TopicPartition, GroupOffset>,
+    ends: BTreeMap<TopicPartition, i64>,
+}
+
+impl Lookup {
+    pub(super) async fn run(
+        admin: Admin,
+        group: String,
+        plan: Arc<Plan>,
+        tasks: BTreeMap<TaskId, Role>,
+    ) -> Result<Self, AdminError> {
+        let topics = admin.list_topics(false).await?;
+        let mut lookup = Self {
+            counts: Arc::new(
+                topics.iter().map(|it| (it.name.to_string(), it.partitions.len() as i32)).collect(),
+            ),
+            topic_ids: topics.iter().map(|topic| (topic.name.clone(), topic.id.to_string())).collect(),
+            tasks,
+            ..Self::default()
+        };
+        lookup.check_topics(&plan)?;
+        let (mut inputs, mut changelogs) = (Vec::new(), BTreeMap::new());
+        for (task, role) in &lookup.tasks {
+            if *role == Role::Active || plan.part(*task).restores_from_input {
+                inputs.extend(plan.inputs(*task, &lookup.counts));
+            }
+            for topic in &plan.part(*task).topics.changelogs {
+                changelogs.insert(TopicPartition::new(&topic.name, task.partition), OffsetSpec::Latest);
+            }
+        }
+        if !inputs.is_empty() {
+            lookup.committed = admin.list_group_offsets(&group, Some(&inputs)).await?;
+        }
+        if !changelogs.is_empty() {
+            for (partition, end) in admin.list_offsets(&changelogs, IsolationLevel::ReadUncommitted).await? {
+                let end =
+                    end.map_err(|refusal| AdminError::Refused { what: partition.to_string(), refusal })?;
+                lookup.ends.extend(end.offset.map(|end| (partition, end)));
+            }
+        }
+        let unanswered = changelogs.keys().find(|partition| !lookup.ends.contains_key(partition));
+        unanswered.map_or(Ok(lookup), |partition| Err(unknown(partition.to_string())))
+    }
+
+    /// The broker that was asked may not have heard of new topics or partitions yet.
+    fn check_topics(&self, plan: &Plan) -> Result<(), AdminError> {
+        let mut needed = BTreeSet::new();
+        for part in plan.0.values() {
+            needed.extend(part.inputs.keys().map(|topic| &**topic));
+            needed.extend(part.topics.changelogs.iter().map(|topic| topic.name.as_str()));
+        }
+        if let Some(topic) =
+            needed.iter().find(|topic| self.counts.get(**topic).is_none_or(|count| *count == 0))
+        {
+            return Err(unknown(format!("topic `{topic}`")));
+        }
+        let idle = self.tasks.keys().find(|task| plan.inputs(**task, &self.counts).is_empty());
+        idle.map_or(Ok(()), |task| Err(unknown(format!("the input of task {task}"))))
+    }
+
+    /// Returns the partition that a store is restored from, and the offset up to which. An input topic
+    /// counts only as far as it was processed.
+    pub(super) fn restore_range(&self, task: TaskId, store: &StoreSlot) -> Option<(TopicPartition, i64)> {
+        let partition = TopicPartition { topic: store.restored_from.clone()?, partition: task.partition };
+        let end = match store.changelog {
+            Some(_) => self.ends[&partition],
+            None => self.committed.get(&partition).map_or(0, |committed| committed.offset),
+        };
+        Some((partition, end))
+    }
+}
+
+fn unknown(what: String) -> AdminError {
+    AdminError::Refused {
+        what,
+        refusal: Refusal { code: ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, message: None },
+    }
+}

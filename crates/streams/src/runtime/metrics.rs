@@ -1,0 +1,212 @@
+//! Metrics under Kafka's names. Each thread counts by itself and publishes a report twice a second.
+
+use std::fmt::Write;
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::active::Active;
+use super::application::Application;
+use super::lookup::Role;
+use super::thread::StreamThread;
+use crate::state::{Contents, StoreSlot};
+use crate::task::TaskId;
+
+const THREAD: &str = "stream-thread-metrics";
+const TASK: &str = "stream-task-metrics";
+const TOPIC: &str = "stream-topic-metrics";
+const STATE: &str = "stream-state-metrics";
+/// The group of the metrics that Kafka has no name for.
+const OWN: &str = "klamm-streams";
+
+/// One value, named as in Kafka Streams.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Metric {
+    /// The group, such as `stream-thread-metrics`.
+    pub group: &'static str,
+    /// The name, such as `process-total`.
+    pub name: &'static str,
+    /// Tags such as `thread-id` and `task-id`.
+    pub tags: Vec<(&'static str, String)>,
+    /// The value.
+    pub value: f64,
+}
+
+/// A task of this instance.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TaskMetadata {
+    /// Its id.
+    pub id: TaskId,
+    /// The name of its thread.
+    pub thread: String,
+    /// Its state.
+    pub state: TaskState,
+    /// Changelog offsets that its stores are behind; `None` until that is known.
+    pub lag: Option<i64>,
+}
+
+/// The state of a task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TaskState {
+    /// It will run once its stores have caught up.
+    Restoring,
+    /// It processes records.
+    Running,
+    /// It keeps a copy of the stores of a task that runs elsewhere.
+    Standby,
+}
+
+/// A thread's counters.
+#[derive(Default)]
+pub(super) struct Totals {
+    pub started_at_ms: i64,
+    pub processed: u64,
+    pub processing: Duration,
+    pub punctuated: u64,
+    pub commits: u64,
+    pub committing: Duration,
+    pub rollbacks: u64,
+    pub tasks_created: u64,
+    pub tasks_closed: u64,
+}
+
+#[derive(Default)]
+pub(super) struct Report {
+    pub is_running: bool,
+    pub tasks: Vec<TaskMetadata>,
+    metrics: Vec<Metric>,
+}
+
+/// Adds metrics that share tags.
+struct Scope<'s> {
+    metrics: &'s mut Vec<Metric>,
+    tags: Vec<(&'static str, String)>,
+}
+
+impl Scope<'_> {
+    fn with(&mut self, tag: &'static str, value: impl ToString) -> Scope<'_> {
+        let tags = self.tags.iter().cloned().chain([(tag, value.to_string())]).collect();
+        Scope { metrics: self.metrics, tags }
+    }
+
+    fn add(&mut self, group: &'static str, name: &'static str, value: f64) {
+        self.metrics.push(Metric { group, name, tags: self.tags.clone(), value });
+    }
+}
+
+impl StreamThread {
+    pub(super) fn report(&self) -> Report {
+        let mut report = Report { is_running: self.is_running(), ..Report::default() };
+        let mut thread = Scope { metrics: &mut report.metrics, tags: vec![("thread-id", self.name.clone())] };
+        self.measure_thread(&mut thread);
+        for (&id, role) in self.assigned.iter().flatten() {
+            let mut task = thread.with("task-id", id);
+            let mut lag = self.restorer.role(id).map(|_| self.restorer.lag(id));
+            let mut state = if *role == Role::Active { TaskState::Restoring } else { TaskState::Standby };
+            if let Some(active) = self.active.get(&id) {
+                (state, lag) = (TaskState::Running, Some(0));
+                self.measure_task(&mut task, active);
+            }
+            lag.into_iter().for_each(|lag| task.add(TASK, "restore-remaining-records-total", lag as f64));
+            report.tasks.push(TaskMetadata { id, thread: self.name.clone(), state, lag });
+        }
+        report
+    }
+
+    fn measure_thread(&self, thread: &mut Scope<'_>) {
+        let totals = &self.totals;
+        let average_ms = |time: Duration, count: u64| time.as_secs_f64() * 1000.0 / count.max(1) as f64;
+        thread.add(THREAD, "thread-start-time", totals.started_at_ms as f64);
+        thread.add(THREAD, "process-total", totals.processed as f64);
+        thread.add(THREAD, "process-latency-avg", average_ms(totals.processing, totals.processed));
+        thread.add(THREAD, "punctuate-total", totals.punctuated as f64);
+        thread.add(THREAD, "commit-total", totals.commits as f64);
+        thread.add(THREAD, "commit-latency-avg", average_ms(totals.committing, totals.commits));
+        thread.add(THREAD, "task-created-total", totals.tasks_created as f64);
+        thread.add(THREAD, "task-closed-total", totals.tasks_closed as f64);
+        thread.add(OWN, "process-seconds-total", totals.processing.as_secs_f64());
+        thread.add(OWN, "commit-seconds-total", totals.committing.as_secs_f64());
+        thread.add(OWN, "rollbacks-total", totals.rollbacks as f64);
+        thread.add(OWN, "restored-records-total", self.restorer.restored as f64);
+        for (topic, (records, bytes)) in &self.sender.produced {
+            let mut topic = thread.with("topic", topic);
+            topic.add(TOPIC, "records-produced-total", *records as f64);
+            topic.add(TOPIC, "bytes-produced-total", *bytes as f64);
+        }
+    }
+
+    fn measure_task(&self, task: &mut Scope<'_>, active: &Active) {
+        let graph = &active.task.graph;
+        task.add(TASK, "process-total", active.processed as f64);
+        task.add(TASK, "dropped-records-total", active.task.dropped_records() as f64);
+        task.add(TASK, "active-buffer-count", active.task.buffered() as f64);
+        task.add(TASK, "cache-size-bytes-total", active.cached_bytes() as f64);
+        task.add(OWN, "stream-time-ms", graph.stream_time.get() as f64);
+        for node in graph.nodes.iter().filter(|node| node.processed.get() > 0) {
+            let mut scope = task.with("processor-node-id", &node.name);
+            scope.add("stream-processor-node-metrics", "process-total", node.processed.get() as f64);
+        }
+        for input in &active.inputs {
+            let mut topic = task.with("topic", &input.partition.topic);
+            topic.add(TOPIC, "records-consumed-total", input.consumed_records as f64);
+            topic.add(TOPIC, "bytes-consumed-total", input.consumed_bytes as f64);
+            if let Some((end, position)) =
+                self.consumer.high_watermark(&input.partition).zip(input.position(&active.task))
+            {
+                topic.add(OWN, "records-lag", (end - position).max(0) as f64);
+            }
+        }
+        graph
+            .stores
+            .iter()
+            .for_each(|store| measure_store(&mut task.with("state-id", &store.spec.name), store));
+    }
+}
+
+fn measure_store(scope: &mut Scope<'_>, store: &Rc<StoreSlot>) {
+    if let Contents::Changes(buffer) = &*store.contents.borrow() {
+        scope.add(OWN, "suppression-buffer-count", buffer.len() as f64);
+        return scope.add(OWN, "suppression-buffer-size", buffer.weight as f64);
+    }
+    scope.add(STATE, "estimate-num-keys", store.approximate_len() as f64);
+    scope.add(STATE, "uncommitted-bytes", store.unsaved_bytes() as f64);
+}
+
+impl Application {
+    /// Returns all metrics, sorted by group and name.
+    pub(super) fn metrics(&self) -> Vec<Metric> {
+        let (mut metrics, state) = (Vec::new(), *self.state.borrow());
+        self.read(|board| {
+            let mut client = Scope { metrics: &mut metrics, tags: vec![("client-id", self.client_id())] };
+            client.add("stream-metrics", "client-state", f64::from(state as u8));
+            client.add("stream-metrics", "alive-stream-threads", board.threads.len() as f64);
+            client.add("stream-metrics", "failed-stream-threads", board.failed_threads as f64);
+            metrics.extend(board.threads.values().flat_map(|thread| thread.report.metrics.iter().cloned()));
+        });
+        metrics.sort_by_key(|metric| (metric.group, metric.name));
+        metrics
+    }
+}
+
+/// Writes sorted metrics in Prometheus' text format, named as its JMX exporter names Kafka's.
+pub(super) fn exposition(metrics: &[Metric]) -> String {
+    let mut page = String::new();
+    for family in metrics.chunk_by(|left, right| (left.group, left.name) == (right.group, right.name)) {
+        let Metric { group, name, .. } = family[0];
+        // Two of Kafka's totals are sums at one moment.
+        let is_counter =
+            name.ends_with("-total") && !name.starts_with("cache-") && !name.contains("-remaining-");
+        let prefix = if group == OWN { "" } else { "kafka-streams-" };
+        let name = format!("{prefix}{group}-{name}").replace('-', "_");
+        let _ = writeln!(page, "# TYPE {name} {}", if is_counter { "counter" } else { "gauge" });
+        for metric in family {
+            let labels: Vec<_> = metric.tags.iter().map(|(tag, value)| label(tag, value)).collect();
+            let _ = writeln!(page, "{name}{{{}}} {}", labels.join(","), metric.value);
+        }
+    }
+    page
+}
+
+fn label(tag: &str, value: &str) -> String {
+    let value = value.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
+    format!("{}=\"{value}\"", tag.replace('-', "_"))
+}

@@ -1,0 +1,157 @@
+//! The way of a task through a thread: assigned, looked up, restored, running, and given up.
+//!
+//! Stores stay open when a task changes between active and standby.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use klamm_client::{AdminError, AutoOffsetReset, ConsumeError, StartAt, StreamsTasks, TopicPartition};
+use tokio::task::{JoinError, JoinSet};
+use tokio::time::Instant;
+
+use super::StreamThread;
+use crate::limits::{LOOKUP_INTERVAL, RETRY_PAUSE};
+use crate::runtime::active::Active;
+use crate::runtime::application::Application;
+use crate::runtime::lookup::{Lookup, Role};
+use crate::runtime::state_dir::TaskStores;
+use crate::runtime::{RestoreStage, StreamsError};
+use crate::task::{TaskGraph, TaskId};
+use crate::topology::OffsetReset;
+use crate::windows::millis;
+
+impl StreamThread {
+    /// Commits and gives up the tasks that are not in the new assignment.
+    pub(super) async fn assign(&mut self, tasks: &StreamsTasks) -> Result<(), StreamsError> {
+        let standbys = tasks.standby.iter().chain(&tasks.warmup).map(|task| (task, Role::Standby));
+        let roles = standbys.chain(tasks.active.iter().map(|task| (task, Role::Active)));
+        let assigned: BTreeMap<_, _> =
+            roles.filter_map(|(task, role)| Some((self.plan.task_id(task)?, role))).collect();
+        tracing::info!(thread = self.name, active = ?tasks.active, standby = ?tasks.standby, "tasks are assigned");
+        if self.active.keys().any(|task| assigned.get(task) != Some(&Role::Active)) {
+            self.commit_or_roll_back().await?;
+        }
+        self.keep_only(&assigned)?;
+        self.assigned = Some(assigned);
+        Ok(())
+    }
+
+    /// Closes all other tasks and saves their stores. Everything must be committed.
+    pub(super) fn keep_only(&mut self, kept: &BTreeMap<TaskId, Role>) -> Result<(), StreamsError> {
+        for (task, active) in self.active.extract_if(.., |task, _| kept.get(task) != Some(&Role::Active)) {
+            self.totals.tasks_closed += 1;
+            self.restorer.keep(task, active.close(&self.consumer));
+        }
+        self.suspend_followers(|task, role| kept.get(&task) != Some(&role));
+        let mut gone = self.restorer.followers.extract_if(.., |task, _| !kept.contains_key(task));
+        Ok(gone.try_for_each(|(_, follower)| follower.stores.close())?)
+    }
+
+    /// Makes these followers wait for a new look-up, and drops the look-up that is under way.
+    pub(super) fn suspend_followers(&mut self, is_outdated: impl Fn(TaskId, Role) -> bool) {
+        for task in self.restorer.followers.keys().copied().collect::<Vec<_>>() {
+            if self.restorer.role(task).is_some_and(|role| is_outdated(task, role))
+                && let Some(follower) = self.restorer.remove(task, RestoreStage::Suspended)
+            {
+                self.restorer.keep(task, follower.stores);
+            }
+        }
+        (self.lookup, self.last.lookup, self.last.report) = (JoinSet::new(), None, None);
+    }
+
+    /// Takes the result of a look-up, and starts the next one if tasks need it.
+    pub(super) fn look_up(&mut self) -> Result<(), StreamsError> {
+        if let Some(found) = self.lookup.try_join_next() {
+            self.looked_up(found)?;
+        }
+        let Some(assigned) = self.assigned.as_ref().filter(|_| self.lookup.is_empty()) else { return Ok(()) };
+        let since = self.last.lookup.map_or(Duration::MAX, |at| at.elapsed());
+        let is_due = since >= LOOKUP_INTERVAL && self.obstacle.is_none();
+        let needs_it = |task: TaskId| match self.restorer.role(task) {
+            None => !self.active.contains_key(&task),
+            Some(role) => is_due && role == Role::Standby && self.plan.part(task).restores_from_input,
+        };
+        let tasks = assigned.iter().map(|(task, role)| (*task, *role));
+        let tasks: BTreeMap<_, _> = tasks.filter(|(task, _)| needs_it(*task)).collect();
+        if is_due || (!tasks.is_empty() && since >= RETRY_PAUSE) {
+            let group = self.application.config.application_id.clone();
+            self.lookup.spawn(Lookup::run(self.consumer.admin(), group, self.plan.clone(), tasks));
+        }
+        Ok(())
+    }
+
+    pub(super) fn looked_up(
+        &mut self,
+        found: Result<Result<Lookup, AdminError>, JoinError>,
+    ) -> Result<(), StreamsError> {
+        (self.last.lookup, self.last.report) = (Some(Instant::now()), None);
+        let found = found.map_err(|error| StreamsError::Panicked(error.to_string()))?;
+        let lookup = match found.map_err(StreamsError::from) {
+            Err(error) if error.is_recoverable() => {
+                tracing::debug!(thread = self.name, %error, "could not look up the tasks' offsets; trying again");
+                return Ok(());
+            }
+            found => Rc::new(found?),
+        };
+        let Application { topology, config, dir, .. } = &*self.application;
+        self.application.change(|board| board.counts = lookup.counts.clone());
+        for (&task, &role) in &lookup.tasks {
+            let stores = match self.restorer.remove(task, RestoreStage::Suspended) {
+                Some(follower) => Some(follower.stores),
+                None => dir.claim(
+                    task,
+                    topology.make_stores(&self.plan.part(task).members, config),
+                    &lookup,
+                    config,
+                )?,
+            };
+            stores.into_iter().for_each(|stores| self.restorer.follow(task, stores, role, &lookup));
+        }
+        for (task, active) in &mut self.active {
+            active.task.graph.partition_counts = Some(lookup.counts.clone());
+            active.has_new_inputs = self.plan.inputs(*task, &lookup.counts).len() > active.inputs.len();
+        }
+        Ok(())
+    }
+
+    /// Initializes the processors of a restored task and begins to read its input.
+    pub(super) fn start_task(
+        &mut self,
+        id: TaskId,
+        stores: TaskStores,
+        lookup: &Lookup,
+    ) -> Result<(), StreamsError> {
+        let Application { topology, config, .. } = &*self.application;
+        let mut graph = TaskGraph::new(id, config, &stores.slots, &self.globals.stores, self.now_ms());
+        graph.partition_counts = Some(lookup.counts.clone());
+        let mut active = Active::new(topology.make_task(&self.plan.part(id).members, graph)?, stores);
+        for partition in self.plan.inputs(id, &lookup.counts) {
+            let committed = lookup.committed.get(&partition);
+            let start =
+                committed.map_or_else(|| self.reset(&partition), |it| Ok(StartAt::Offset(it.offset)))?;
+            self.consumer.assign_also(partition.clone(), start);
+            active.add_input(partition, committed);
+        }
+        self.active.insert(id, active);
+        self.totals.tasks_created += 1;
+        self.last.report = None;
+        Ok(())
+    }
+
+    /// Returns where to read a partition that has no valid offset.
+    pub(super) fn reset(&self, partition: &TopicPartition) -> Result<StartAt, StreamsError> {
+        let own =
+            self.plan.reader_of(partition).and_then(|task| self.plan.part(task).inputs[&partition.topic]);
+        let ago = |ms: i64| Ok(StartAt::Timestamp((self.now_ms() - ms).max(0)));
+        match (own, self.application.config.chosen_consumer("main")?.auto_offset_reset) {
+            (Some(OffsetReset::Earliest), _) | (None, AutoOffsetReset::Earliest) => Ok(StartAt::Earliest),
+            (Some(OffsetReset::Latest), _) | (None, AutoOffsetReset::Latest) => Ok(StartAt::Latest),
+            (Some(OffsetReset::ByDuration(duration)), _) => ago(millis(duration)),
+            (None, AutoOffsetReset::ByDuration { ms }) => ago(ms),
+            (Some(OffsetReset::None), _) | (None, AutoOffsetReset::None) => {
+                Err(ConsumeError::NoOffset { partition: partition.clone() }.into())
+            }
+        }
+    }
+}

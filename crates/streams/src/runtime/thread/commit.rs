@@ -1,0 +1,187 @@
+//! Commits, the housekeeping that must follow one, and the way back to the last one.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use klamm_client::StreamsMember;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::StreamThread;
+use crate::limits::{FAREWELL_PATIENCE, HOUSEKEEPING_INTERVAL, RETRY_PAUSE, UNSAVED_OFFSETS_MAX};
+use crate::runtime::active::Active;
+use crate::runtime::application::Application;
+use crate::runtime::lookup::Role;
+use crate::runtime::sender::Sender;
+use crate::runtime::{State, StreamsError};
+use crate::state::{Compaction, StoreSlot};
+
+pub(super) fn new_sender(application: &Application, thread: usize) -> Result<Sender, StreamsError> {
+    let transactional_id = format!("{}-{thread}", application.process_name());
+    let config = application.config.producer(&application.thread_name(thread), &transactional_id)?;
+    Ok(Sender::new(application.environment.producer(config)?, application.config.is_exactly_once()))
+}
+
+impl StreamThread {
+    pub(super) async fn commit_if_due(&mut self) -> Result<(), StreamsError> {
+        let config = self.application.config.clone();
+        let share = self.application.share(config.unsaved_bytes_max);
+        let is_full = self.unsaved_bytes() > share;
+        let is_asked_for =
+            self.active.values().any(|active| active.task.commit_requested() || active.has_new_inputs);
+        if !is_full && !is_asked_for && self.last.commit.elapsed() < config.commit_every() {
+            return Ok(());
+        }
+        self.commit().await?;
+        if is_full {
+            self.save_largest_stores(share / 2)?;
+        }
+        for (task, active) in self.active.extract_if(.., |_, active| active.has_new_inputs) {
+            self.restorer.keep(task, active.close(&self.consumer));
+        }
+        if self.last.housekeeping.elapsed() >= HOUSEKEEPING_INTERVAL.min(config.cleanup_delay) {
+            self.keep_house()?;
+        }
+        if self.last.purge.elapsed() >= config.purge_interval {
+            self.purge_repartition_topics();
+        }
+        Ok(())
+    }
+
+    async fn commit(&mut self) -> Result<(), StreamsError> {
+        let began = Instant::now();
+        self.active.values_mut().try_for_each(|active| active.task.prepare_commit())?;
+        self.sender.flush(&mut self.active).await?;
+        let offsets: BTreeMap<_, _> = self.active.values().flat_map(Active::offsets).collect();
+        if !offsets.is_empty() || self.active.values().any(|active| active.has_sent) {
+            let member =
+                self.member.as_ref().and_then(StreamsMember::group_metadata).ok_or(StreamsError::Fenced)?;
+            self.sender.commit(&self.consumer, &member, &offsets).await?;
+            self.active.values_mut().for_each(Active::note_committed);
+            self.totals.commits += 1;
+            self.totals.committing += began.elapsed();
+        }
+        self.last.commit = Instant::now();
+        Ok(())
+    }
+
+    /// Leaves the thread without uncommitted work, one way or the other.
+    pub(super) async fn commit_or_roll_back(&mut self) -> Result<(), StreamsError> {
+        let committed = self.commit().await;
+        self.recover(committed).await
+    }
+
+    /// Rolls back after an error that this can cure, and returns all others.
+    pub(super) async fn recover(&mut self, result: Result<(), StreamsError>) -> Result<(), StreamsError> {
+        match result {
+            Err(error) if error.is_recoverable() => {
+                tracing::warn!(thread = self.name, %error, "discarding uncommitted work; continuing from the last commit");
+                self.roll_back().await?;
+                sleep(RETRY_PAUSE).await;
+                Ok(())
+            }
+            result => result,
+        }
+    }
+
+    /// Drops the running tasks and the producer. The tasks that are still assigned start again.
+    pub(super) async fn roll_back(&mut self) -> Result<(), StreamsError> {
+        self.totals.rollbacks += 1;
+        self.drop_active_tasks();
+        self.sender.abandon().await?;
+        let former = std::mem::replace(&mut self.sender, new_sender(&self.application, self.number)?);
+        self.sender.produced = former.produced;
+        Ok(())
+    }
+
+    /// Ends the work of a thread that has failed.
+    pub(super) async fn give_up(&mut self, error: &StreamsError) {
+        // Errors from here on would only hide the first one.
+        if matches!(error, StreamsError::Task(_)) && !self.application.config.is_exactly_once() {
+            // The failed record's dead letter is among the outputs.
+            let _ = timeout(FAREWELL_PATIENCE, self.sender.flush(&mut self.active)).await;
+        }
+        let _ = self.sender.abandon().await;
+        self.assigned = None;
+        self.drop_active_tasks();
+    }
+
+    fn drop_active_tasks(&mut self) {
+        self.totals.tasks_closed += self.active.len() as u64;
+        std::mem::take(&mut self.active).into_values().for_each(|active| drop(active.close(&self.consumer)));
+        // Another member may have run the restoring tasks since they were looked up.
+        self.suspend_followers(|_, role| role == Role::Active);
+        self.publish();
+    }
+
+    fn stores(&self) -> impl Iterator<Item = (&Rc<StoreSlot>, Compaction)> {
+        let active = self.active.values().map(|active| (&active.stores.slots, true));
+        let followers = self.restorer.followers.iter();
+        let followers =
+            followers.map(|(task, it)| (&it.stores.slots, self.restorer.role(*task) == Some(Role::Standby)));
+        let all = active.chain(followers).chain([(&self.globals.stores, self.globals.is_loaded())]);
+        all.flat_map(|(stores, is_read)| {
+            stores
+                .iter()
+                .map(move |store| (store, if is_read { Compaction::Eager } else { Compaction::Lazy }))
+        })
+    }
+
+    fn unsaved_bytes(&self) -> usize {
+        self.stores().map(|(store, _)| store.unsaved_bytes()).sum()
+    }
+
+    fn save_largest_stores(&self, remaining_bytes_max: usize) -> Result<(), StreamsError> {
+        let mut stores: Vec<_> = self.stores().collect();
+        stores.sort_by_key(|(store, _)| Reverse(store.unsaved_bytes()));
+        let mut largest = stores.into_iter().take_while(|_| self.unsaved_bytes() > remaining_bytes_max);
+        Ok(largest.try_for_each(|(store, compaction)| store.save(compaction))?)
+    }
+
+    fn keep_house(&mut self) -> Result<(), StreamsError> {
+        for (store, compaction) in self.stores() {
+            if store.unsaved_offsets() >= UNSAVED_OFFSETS_MAX {
+                store.save(compaction)?;
+            } else {
+                store.compact(compaction)?;
+            }
+        }
+        // During a rebalance the tasks of unused folders may be about to come back.
+        if *self.application.state.borrow() == State::Running
+            && let Err(error) = self.application.dir.remove_unused(self.application.config.cleanup_delay)
+        {
+            tracing::warn!(%error, "could not delete the stores of a former task");
+        }
+        self.member.iter().for_each(|member| member.set_task_offsets(self.task_offsets()));
+        self.last.housekeeping = Instant::now();
+        Ok(())
+    }
+
+    /// Deletes the committed records of repartition topics, which have no retention of their own.
+    fn purge_repartition_topics(&mut self) {
+        self.last.purge = Instant::now();
+        self.purge.try_join_next();
+        let mut offsets = BTreeMap::new();
+        for (task, active) in &self.active {
+            let topics = &self.plan.part(*task).topics.repartition_sources;
+            let inputs = active
+                .inputs
+                .iter()
+                .filter(|it| topics.iter().any(|topic| *topic.name == *it.partition.topic));
+            offsets
+                .extend(inputs.filter_map(|input| Some((input.partition.clone(), Some(input.committed?)))));
+        }
+        if self.purge.is_empty() && !offsets.is_empty() {
+            let admin = self.consumer.admin();
+            self.purge.spawn(async move {
+                let outcomes = admin.delete_records(&offsets).await;
+                if !outcomes
+                    .as_ref()
+                    .is_ok_and(|outcomes| outcomes.iter().all(|(_, outcome)| outcome.is_ok()))
+                {
+                    tracing::warn!(?outcomes, "could not delete processed records of repartition topics");
+                }
+            });
+        }
+    }
+}

@@ -1,0 +1,145 @@
+//! A stream thread as a member of its streams group.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use klamm_client::{
+    Admin, AlterConfig, ConfigChange, ConfigResource, StreamsMember, StreamsNews, StreamsProfile,
+    StreamsStatus, StreamsTask, Uuid,
+};
+use tokio::runtime::Handle;
+use tokio::time::Instant;
+
+use super::StreamThread;
+use crate::limits::MISSING_TOPIC_PATIENCE;
+use crate::runtime::StreamsError;
+use crate::runtime::application::Application;
+use crate::runtime::plan::Plan;
+use crate::topology::Topics;
+
+/// Returns the instance's plan; the first thread makes it.
+pub(super) async fn prepare(application: &Application, admin: &Admin) -> Result<Arc<Plan>, StreamsError> {
+    let Application { topology, config, plan, .. } = application;
+    if let Some(plan) = plan.get() {
+        return Ok(plan.clone());
+    }
+    let mut existing = Vec::new();
+    if topology.sources().any(|(topics, _)| matches!(topics, Topics::Pattern(_))) {
+        existing.extend(admin.list_topics(false).await?.iter().map(|topic| topic.name.to_string()));
+    }
+    if let Some(count) = config.standby_replicas {
+        ask_for_standbys(admin, &config.application_id, count).await;
+    }
+    let made = Plan::new(topology, config, &existing)?;
+    Ok(plan.get_or_init(|| Arc::new(made)).clone())
+}
+
+/// The number of standbys is a setting of the group, which the application may not be allowed to change.
+async fn ask_for_standbys(admin: &Admin, group: &str, count: u16) {
+    let name = "streams.num.standby.replicas";
+    let change = AlterConfig { name: name.to_owned(), change: ConfigChange::Set(count.to_string()) };
+    let error = match admin.alter_configs(&[(ConfigResource::group(group), vec![change])], false).await {
+        Ok(outcomes) => outcomes.into_iter().find_map(|(_, outcome)| Some(outcome.err()?.to_string())),
+        Err(error) => Some(error.to_string()),
+    };
+    if let Some(error) = error {
+        tracing::warn!(group, error, "num.standby.replicas has no effect; set {name} on the group");
+    }
+}
+
+impl StreamThread {
+    /// Joins once the global stores are loaded, and acts on the coordinator's news.
+    pub(super) async fn hear_group(&mut self) -> Result<(), StreamsError> {
+        if self.member.is_none() && self.globals.is_loaded() && !self.plan.0.is_empty() {
+            self.member = Some(self.join()?);
+        }
+        while let Some(news) = self.member.as_ref().and_then(StreamsMember::poll) {
+            match news {
+                StreamsNews::Assigned(tasks) => {
+                    self.assign(&tasks).await?;
+                    self.member.iter().for_each(|member| member.acknowledge(&tasks));
+                }
+                StreamsNews::Fenced => {
+                    tracing::warn!(
+                        thread = self.name,
+                        "fenced from the group; discarding uncommitted work and rejoining"
+                    );
+                    self.assigned = None;
+                    self.roll_back().await?;
+                    self.member.iter().for_each(StreamsMember::rejoin);
+                }
+                StreamsNews::Status(conditions) => self.note_conditions(conditions)?,
+                StreamsNews::Endpoints(endpoints) => {
+                    self.application.change(|board| board.endpoints = endpoints)
+                }
+                StreamsNews::Refused(error) => return Err(StreamsError::Join(error)),
+            }
+        }
+        self.check_obstacle()
+    }
+
+    fn join(&self) -> Result<StreamsMember, StreamsError> {
+        let Application { config, environment, dir, background, .. } = &*self.application;
+        let chosen = config.chosen_consumer("main")?;
+        let profile = StreamsProfile {
+            group_id: config.application_id.clone(),
+            member_id: Uuid::from_u128(environment.random()).to_string(),
+            instance_id: chosen.group_instance_id.map(|id| format!("{id}-{}", self.number)),
+            process_id: dir.process_id.to_string(),
+            rebalance_timeout_ms: chosen.max_poll_interval_ms,
+            endpoint: config.application_server.clone(),
+            tags: config.tags.clone(),
+            subtopologies: self.plan.0.values().map(|part| part.topics.clone()).collect(),
+            task_offsets: self.task_offsets(),
+        };
+        // The member gets connections of its own, which the background runtime drives.
+        let _entered = background.get().map(Handle::enter);
+        Ok(StreamsMember::join(&environment.consumer(config.consumer(&self.name, "main")?)?, profile))
+    }
+
+    /// Returns how much of each task's state is on disk, so that the coordinator can prefer this instance.
+    pub(super) fn task_offsets(&self) -> BTreeMap<StreamsTask, i64> {
+        let sums = self
+            .application
+            .dir
+            .offset_sums()
+            .filter(|(task, _)| self.plan.0.contains_key(&task.subtopology));
+        sums.map(|(task, sum)| ((task.subtopology.to_string(), task.partition), sum)).collect()
+    }
+
+    fn note_conditions(&mut self, conditions: Vec<(StreamsStatus, String)>) -> Result<(), StreamsError> {
+        let before = self.obstacle.take();
+        for (status, detail) in conditions {
+            tracing::info!(thread = self.name, ?status, detail, "the group reports a condition");
+            match status {
+                StreamsStatus::ShutdownApplication => return Err(StreamsError::ShutdownRequested(detail)),
+                StreamsStatus::IncorrectlyPartitionedTopics => {
+                    return Err(StreamsError::PartitionCount(detail));
+                }
+                StreamsStatus::Other(_) => {}
+                StreamsStatus::AssignmentDelayed if self.obstacle.is_some() => {}
+                _ => {
+                    let same = before.as_ref().filter(|(earlier, ..)| *earlier == status);
+                    self.obstacle =
+                        Some((status, detail, same.map_or_else(Instant::now, |(.., since)| *since)));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn check_obstacle(&self) -> Result<(), StreamsError> {
+        let Some((status, detail, since)) = &self.obstacle else { return Ok(()) };
+        match status {
+            StreamsStatus::MissingSourceTopics if since.elapsed() > MISSING_TOPIC_PATIENCE => {
+                Err(StreamsError::MissingTopics(detail.clone()))
+            }
+            StreamsStatus::MissingInternalTopics
+                if since.elapsed() > self.application.config.task_timeout =>
+            {
+                Err(StreamsError::InternalTopics(detail.clone()))
+            }
+            _ => Ok(()),
+        }
+    }
+}

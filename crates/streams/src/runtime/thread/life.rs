@@ -1,0 +1,123 @@
+//! The life of a stream thread: start, recovery, failure, replacement and shutdown.
+
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use tokio::sync::{SetOnce, mpsc, oneshot};
+use tokio::time::{sleep, timeout};
+
+use super::{Question, StreamThread};
+use crate::limits::{FAREWELL_PATIENCE, RETRY_PAUSE};
+use crate::runtime::application::Application;
+use crate::runtime::{FailureResponse, StreamsError};
+
+/// A thread's ends of the channels from its instance.
+pub(in crate::runtime) struct Orders {
+    pub number: usize,
+    pub questions: mpsc::UnboundedReceiver<Question>,
+    pub stop: oneshot::Receiver<Duration>,
+}
+
+struct Life<'l> {
+    application: &'l Arc<Application>,
+    number: usize,
+    questions: &'l mut mpsc::UnboundedReceiver<Question>,
+    stopping: &'l SetOnce<()>,
+}
+
+/// Runs a stream thread, and those that replace it, to the end.
+pub(in crate::runtime) async fn run(application: Arc<Application>, orders: Orders) {
+    let Orders { number, mut questions, stop } = orders;
+    let stopping = SetOnce::new();
+    let life = Life { application: &application, number, questions: &mut questions, stopping: &stopping };
+    let deadline = async {
+        let patience = stop.await.unwrap_or_default();
+        let _ = stopping.set(());
+        sleep(patience).await;
+        StreamsError::CloseTimedOut(patience)
+    };
+    let result = tokio::select! {
+        biased;
+        result = Box::pin(without_panics(life.live())) => result,
+        error = deadline => Err(error),
+    };
+    application.change(|board| board.dismiss(number, result));
+}
+
+impl Life<'_> {
+    async fn live(mut self) -> Result<(), StreamsError> {
+        loop {
+            let mut thread = tokio::select! {
+                biased;
+                _ = self.stopping.wait() => return Ok(()),
+                opened = StreamThread::open(self.application.clone(), self.number) => opened?,
+            };
+            let result = without_panics(self.work(&mut thread)).await;
+            let response = result.as_ref().err().map(|error| self.decide(error));
+            if let Err(error) = &result {
+                thread.give_up(error).await;
+            }
+            if let Some(member) = thread.member.take() {
+                let leaving = member.leave(response == Some(FailureResponse::ShutDownApplication));
+                // A member that could not leave is removed when its session ends.
+                let _ = timeout(FAREWELL_PATIENCE, leaving).await;
+            }
+            if response != Some(FailureResponse::ReplaceThread) || self.stopping.initialized() {
+                return result;
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    async fn work(&mut self, thread: &mut StreamThread) -> Result<(), StreamsError> {
+        while !self.stopping.initialized() {
+            let result = self.turn(thread).await;
+            thread.recover(result).await?;
+        }
+        thread.commit_or_roll_back().await?;
+        thread.keep_only(&BTreeMap::new())
+    }
+
+    async fn turn(&mut self, thread: &mut StreamThread) -> Result<(), StreamsError> {
+        let is_busy = thread.round().await?;
+        for _ in 0..self.questions.len() {
+            self.questions.try_recv().into_iter().for_each(|question| question(thread));
+        }
+        if is_busy {
+            // The clients' own tasks run on this thread, too.
+            tokio::task::yield_now().await;
+            return Ok(());
+        }
+        tokio::select! {
+            biased;
+            _ = self.stopping.wait() => {}
+            result = thread.wait() => result?,
+            Some(question) = self.questions.recv() => question(thread),
+        }
+        Ok(())
+    }
+
+    fn decide(&self, error: &StreamsError) -> FailureResponse {
+        self.application.change(|board| board.failed_threads += 1);
+        let handler = self.application.config.failure_handler.as_ref();
+        let handler = handler.filter(|_| !matches!(error, StreamsError::ShutdownRequested(_)));
+        let response = handler.map(|handler| handler(error)).unwrap_or_default();
+        tracing::error!(thread = self.application.thread_name(self.number), %error, ?response, "a stream thread failed");
+        response
+    }
+}
+
+/// Turns a panic into an error. The tasks that it may have left half changed are discarded afterwards.
+async fn without_panics(work: impl Future<Output = Result<(), StreamsError>>) -> Result<(), StreamsError> {
+    let result = AssertUnwindSafe(work).catch_unwind().await;
+    result.unwrap_or_else(|panic| Err(StreamsError::Panicked(message(&*panic).to_owned())))
+}
+
+fn message(panic: &(dyn Any + Send)) -> &str {
+    let text = panic.downcast_ref::<String>().map(String::as_str);
+    text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message")
+}

@@ -1,0 +1,263 @@
+//! A stream thread: it owns its tasks, their stores, two consumers and a producer, and works in rounds.
+//!
+//! A round hears the group, restores a little, lets each task process a run of records, and commits
+//! if that is due. Invariants:
+//! - Offsets are committed only after all records that they caused are acknowledged.
+//! - Stores are saved only right after a commit, so their files hold nothing uncommitted.
+//! - After any doubt about a commit, all running tasks are dropped with their unsaved changes and
+//!   start again from the committed offsets.
+
+mod assignment;
+mod commit;
+mod group;
+mod life;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use klamm_client::{AdminError, ConsumeError, Consumer, Event, StreamsMember, StreamsStatus, TopicPartition};
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+pub(super) use self::life::{Orders, run};
+use super::StreamsError;
+use super::active::{Active, Input};
+use super::application::Application;
+use super::globals::Globals;
+use super::lookup::{Lookup, Role};
+use super::metrics::Totals;
+use super::plan::Plan;
+use super::restore::Restorer;
+use super::sender::Sender;
+use crate::limits::{IDLE_MAX, METRICS_INTERVAL, RESTORED_PER_ROUND, ROUND_MAX, RUN_MAX, UNSETTLED_MAX};
+use crate::task::TaskId;
+
+/// An interactive query; the thread answers it between two rounds.
+pub(super) type Question = Box<dyn FnOnce(&StreamThread) + Send>;
+
+pub(super) struct StreamThread {
+    pub application: Arc<Application>,
+    pub name: String,
+    pub active: BTreeMap<TaskId, Active>,
+    pub restorer: Restorer,
+    pub globals: Globals,
+    pub sender: Sender,
+    pub consumer: Consumer,
+    pub totals: Totals,
+    /// The tasks that the coordinator has given; `None` while the thread joins.
+    pub assigned: Option<BTreeMap<TaskId, Role>>,
+    pub plan: Arc<Plan>,
+    number: usize,
+    /// `None` until the global stores are loaded, and for ever if there is nothing but those.
+    member: Option<StreamsMember>,
+    /// The condition that holds up the assignment, and since when.
+    obstacle: Option<(StreamsStatus, String, Instant)>,
+    /// At most one; it is dropped when the assignment changes.
+    lookup: JoinSet<Result<Lookup, AdminError>>,
+    /// At most one.
+    purge: JoinSet<()>,
+    last: Times,
+    /// Records that a task may process in one round.
+    run: usize,
+    was_running: bool,
+}
+
+/// When each periodic job was last done.
+struct Times {
+    commit: Instant,
+    purge: Instant,
+    housekeeping: Instant,
+    /// `None` if the tasks have changed since.
+    report: Option<Instant>,
+    /// `None` if the assignment has changed since.
+    lookup: Option<Instant>,
+}
+
+impl StreamThread {
+    async fn open(application: Arc<Application>, number: usize) -> Result<Self, StreamsError> {
+        let Application { config, environment, .. } = &*application;
+        let name = application.thread_name(number);
+        let consumer = environment.consumer(config.consumer(&name, "main")?)?;
+        let now = Instant::now();
+        Ok(Self {
+            plan: group::prepare(&application, &consumer.admin()).await?,
+            globals: Globals::open(&application, number).await?,
+            restorer: Restorer::new(
+                environment.consumer(config.consumer(&name, "restore")?)?,
+                config.clone(),
+            ),
+            sender: commit::new_sender(&application, number)?,
+            totals: Totals { started_at_ms: environment.now_ms(), ..Totals::default() },
+            active: BTreeMap::new(),
+            assigned: None,
+            member: None,
+            obstacle: None,
+            lookup: JoinSet::new(),
+            purge: JoinSet::new(),
+            last: Times { commit: now, purge: now, housekeeping: now, report: None, lookup: None },
+            run: 1,
+            was_running: false,
+            application,
+            consumer,
+            name,
+            number,
+        })
+    }
+
+    /// Does one round of work. Returns whether more is waiting.
+    async fn round(&mut self) -> Result<bool, StreamsError> {
+        self.globals.update(self.now_ms())?;
+        self.hear_group().await?;
+        self.sender.initialize().await?;
+        self.look_up()?;
+        let has_restored = self.restore()?;
+        let mut has_processed = self.process().await?;
+        if !has_processed {
+            // Taking records only now keeps at most one fetch here and one in the consumer.
+            while let Some(event) = self.consumer.try_next() {
+                self.receive(event)?;
+                has_processed = true;
+            }
+        }
+        self.commit_if_due().await?;
+        self.publish();
+        Ok(has_restored || has_processed)
+    }
+
+    fn now_ms(&self) -> i64 {
+        self.application.environment.now_ms()
+    }
+
+    fn is_paused(&self) -> bool {
+        self.application.is_paused.load(Ordering::Relaxed)
+    }
+
+    /// Restores some records and starts the tasks that have caught up. Returns whether there were records.
+    fn restore(&mut self) -> Result<bool, StreamsError> {
+        let before = self.restorer.restored;
+        while self.restorer.restored - before < RESTORED_PER_ROUND
+            && let Some(event) = self.restorer.consumer.try_next()
+        {
+            self.restorer.handle(event)?;
+        }
+        while let Some((task, stores, lookup)) = self.restorer.take_restored() {
+            self.start_task(task, stores, &lookup)?;
+        }
+        Ok(self.restorer.restored > before)
+    }
+
+    /// Gives each task its turn. Returns whether any record was processed.
+    async fn process(&mut self) -> Result<bool, StreamsError> {
+        let (began, now_ms, is_paused) = (Instant::now(), self.now_ms(), self.is_paused());
+        let mut longest = 0;
+        for active in self.active.values_mut().filter(|active| active.is_positioned()) {
+            if !is_paused {
+                let count = active.process(self.run, now_ms)?;
+                longest = longest.max(count);
+                self.totals.processed += count as u64;
+                self.totals.punctuated += active.task.graph.punctuated.take();
+            }
+            active.inputs.iter_mut().try_for_each(|input| input.throttle(&self.consumer))?;
+            self.sender.send(active).await?;
+        }
+        self.shrink_caches().await?;
+        self.sender.settle(&self.active)?;
+        if self.sender.unsettled() > UNSETTLED_MAX {
+            self.sender.flush(&mut self.active).await?;
+        }
+        let took = began.elapsed();
+        self.totals.processing += took;
+        if took > ROUND_MAX {
+            self.run = self.run.div_ceil(2);
+        } else if longest == self.run {
+            self.run = RUN_MAX.min(self.run * 2);
+        }
+        Ok(longest > 0)
+    }
+
+    /// Flushes the largest caches until all together fit the thread's share.
+    async fn shrink_caches(&mut self) -> Result<(), StreamsError> {
+        let share = self.application.share(self.application.config.cache_size_max);
+        while self.active.values().map(Active::cached_bytes).sum::<usize>() > share
+            && let Some(largest) = self.active.values_mut().max_by_key(|active| active.cached_bytes())
+        {
+            largest.task.flush_caches()?;
+            self.sender.send(largest).await?;
+        }
+        Ok(())
+    }
+
+    fn receive(&mut self, event: Result<Event, ConsumeError>) -> Result<(), StreamsError> {
+        match event {
+            Ok(Event::Records(records)) => {
+                if let Some(input) = self.input(records.partition()) {
+                    input.push(records);
+                }
+            }
+            Ok(Event::EndOfPartition { partition, offset }) => {
+                self.input(&partition).into_iter().for_each(|input| input.reach_end(offset));
+            }
+            Ok(_) => {}
+            Err(ConsumeError::NoOffset { partition }) => {
+                tracing::warn!(%partition, "the position is out of range; applying the offset reset policy");
+                self.consumer.seek(&partition, self.reset(&partition)?)?;
+            }
+            Err(error) => return Err(error.into()),
+        }
+        Ok(())
+    }
+
+    fn input(&mut self, partition: &TopicPartition) -> Option<&mut Input> {
+        let active = self.active.get_mut(&self.plan.reader_of(partition)?)?;
+        active.inputs.iter_mut().find(|input| input.partition == *partition)
+    }
+
+    /// Waits until there may be work. Cancel safe.
+    async fn wait(&mut self) -> Result<(), StreamsError> {
+        let tasks = self.active.values().filter(|active| active.is_positioned() && !self.is_paused());
+        let punctuation = tasks.filter_map(|active| active.task.next_punctuation()).min();
+        let punctuation =
+            punctuation.map_or(IDLE_MAX, |at| Duration::from_millis((at - self.now_ms()).max(0) as u64));
+        let commit = self.application.config.commit_every().saturating_sub(self.last.commit.elapsed());
+        let pause = punctuation.min(commit).clamp(Duration::from_millis(1), IDLE_MAX);
+        let member = self.member.as_ref();
+        let news = futures_util::future::OptionFuture::from(member.map(StreamsMember::changed));
+        tokio::select! {
+            biased;
+            Some(()) = news => Ok(()),
+            Some(found) = self.lookup.join_next() => self.looked_up(found),
+            event = self.consumer.next() => {
+                self.receive(event)?;
+                // The rest of the fetch may hold older records of a task's other partitions.
+                std::iter::from_fn(|| self.consumer.try_next().map(|event| self.receive(event))).collect()
+            }
+            event = self.restorer.consumer.next() => self.restorer.handle(event),
+            event = self.globals.next() => self.globals.handle(event, self.now_ms()),
+            () = tokio::time::sleep(pause) => Ok(()),
+        }
+    }
+
+    pub(super) fn is_running(&self) -> bool {
+        let runs = |(task, role): (&TaskId, &Role)| {
+            *role == Role::Standby || self.active.get(task).is_some_and(Active::is_positioned)
+        };
+        let runs_all = self.assigned.as_ref().is_some_and(|assigned| assigned.iter().all(runs));
+        let is_settled = runs_all && self.obstacle.is_none() && self.last.lookup.is_some();
+        self.globals.is_loaded() && (is_settled || self.plan.0.is_empty())
+    }
+
+    /// Tells the instance of the thread's state, tasks and metrics when they are due or have changed.
+    fn publish(&mut self) {
+        let is_running = self.is_running();
+        if is_running != self.was_running
+            || self.last.report.is_none_or(|at| at.elapsed() >= METRICS_INTERVAL)
+        {
+            (self.was_running, self.last.report) = (is_running, Some(Instant::now()));
+            let report = self.report();
+            self.application
+                .change(|board| board.threads.get_mut(&self.number).map(|link| link.report = report));
+        }
+    }
+}

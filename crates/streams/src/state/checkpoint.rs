@@ -1,0 +1,178 @@
+//! A store's folder: a subfolder for each table, and a checkpoint that says how much of the changelog
+//! the tables hold.
+//!
+//! Tables are synced before the checkpoint is written. They may therefore hold later committed
+//! records, too, and restoring those again changes nothing. A store whose checkpoint is missing,
+//! damaged or of another topic is emptied and restored from the start.
+
+use std::collections::BTreeMap;
+
+use super::files::{Compaction, Folder};
+use super::slot::{Contents, StoreSlot};
+use super::table::{Table, TableError};
+
+const FILE: &str = "checkpoint";
+const FORMAT: &str = "1";
+
+/// One line of text: the format, the fields in this order, and a CRC-32C of all that.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Checkpoint {
+    /// Names the changelog by its topic id, and the layout of the rows.
+    identity: String,
+    /// The first changelog record that the tables may lack.
+    pub offset: i64,
+    /// The highest time that a window or session store has seen.
+    observed: i64,
+    /// The last sequence number of a store with duplicates.
+    sequence: i32,
+    /// The tables that have files.
+    tables: Vec<i64>,
+}
+
+impl Checkpoint {
+    pub(crate) fn read(folder: &Folder) -> Option<Self> {
+        Self::parse(&std::fs::read_to_string(folder.path.join(FILE)).ok()?)
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        let (line, crc) = text.trim_end().rsplit_once(' ')?;
+        let mut words = line.split(' ');
+        (crc.parse() == Ok(crc32c::crc32c(line.as_bytes())) && words.next()? == FORMAT).then_some(())?;
+        Some(Self {
+            identity: words.next()?.to_owned(),
+            offset: words.next()?.parse().ok()?,
+            observed: words.next()?.parse().ok()?,
+            sequence: words.next()?.parse().ok()?,
+            tables: words.map(|table| table.parse().ok()).collect::<Option<_>>()?,
+        })
+    }
+
+    fn text(&self) -> String {
+        let Self { identity, offset, observed, sequence, tables } = self;
+        let mut line = format!("{FORMAT} {identity} {offset} {observed} {sequence}");
+        line.extend(tables.iter().map(|table| format!(" {table}")));
+        format!("{line} {}\n", crc32c::crc32c(line.as_bytes()))
+    }
+
+    /// The file is not synced: an older or a torn checkpoint costs only a longer restore.
+    fn write(&self, folder: &Folder) -> std::io::Result<()> {
+        let new = folder.path.join(FILE).with_extension("new");
+        std::fs::create_dir_all(&folder.path)?;
+        std::fs::write(&new, self.text())?;
+        std::fs::rename(new, folder.path.join(FILE))
+    }
+}
+
+/// The folder of a persistent store, and its last checkpoint.
+pub(super) struct Home {
+    folder: Folder,
+    checkpoint: Checkpoint,
+}
+
+impl StoreSlot {
+    /// Gives a new store its folder and the rows saved there, unless it is kept in memory. `changelog`
+    /// is the id of its topic and the offset up to which it will be restored.
+    pub(crate) fn attach(&self, folder: Folder, changelog: Option<(&str, i64)>) -> Result<(), TableError> {
+        if self.spec.in_memory || matches!(*self.contents.borrow(), Contents::Changes(_) | Contents::Joins(_))
+        {
+            return Ok(());
+        }
+        let (topic_id, end) = changelog.unwrap_or(("", -1));
+        let identity = format!("{topic_id}/{}", self.spec.layout());
+        let found =
+            Checkpoint::read(&folder).filter(|found| found.identity == identity && found.offset <= end);
+        let (mut tables, checkpoint) = match found.and_then(|it| Some((open_tables(&folder, &it)?, it))) {
+            Some(opened) => opened,
+            None => {
+                folder.remove()?;
+                (BTreeMap::new(), Checkpoint { identity, observed: -1, ..Checkpoint::default() })
+            }
+        };
+        remove_other_tables(&folder, &checkpoint.tables)?;
+        match &mut *self.contents.borrow_mut() {
+            Contents::Rows(table, _) => {
+                *table = tables.remove(&0).unwrap_or_else(|| Table::new(Some(folder.join(0))))
+            }
+            Contents::Segments(segments) => {
+                (segments.tables, segments.folder, segments.observed) =
+                    (tables, Some(folder.clone()), checkpoint.observed);
+            }
+            Contents::Changes(_) | Contents::Joins(_) => {}
+        }
+        self.offset.set(checkpoint.offset);
+        self.sequence.set(checkpoint.sequence);
+        self.home.replace(Some(Home { folder, checkpoint }));
+        Ok(())
+    }
+
+    /// Moves all changes to disk and writes a checkpoint. They must all be committed.
+    pub(crate) fn save(&self, compaction: Compaction) -> Result<(), TableError> {
+        let Some(Home { folder, checkpoint }) = &mut *self.home.borrow_mut() else { return Ok(()) };
+        let mut contents = self.contents.borrow_mut();
+        let mut live = Vec::new();
+        checkpoint.tables.clear();
+        for (number, table) in contents.tables() {
+            table.save(compaction)?;
+            live.push(number);
+            checkpoint.tables.extend(table.has_saved_rows().then_some(number));
+        }
+        if let Contents::Segments(segments) = &*contents {
+            checkpoint.observed = segments.observed;
+        }
+        (checkpoint.offset, checkpoint.sequence) = (self.offset.get(), self.sequence.get());
+        checkpoint.write(folder).map_err(|error| folder.error(error))?;
+        remove_other_tables(folder, &live)
+    }
+
+    /// Merges the runs that a restore has left behind.
+    pub(crate) fn compact(&self, compaction: Compaction) -> Result<(), TableError> {
+        self.contents.borrow_mut().tables().try_for_each(|(_, table)| table.compact(compaction))
+    }
+
+    /// Returns the memory that [`StoreSlot::save`] would free.
+    pub(crate) fn unsaved_bytes(&self) -> usize {
+        self.contents.borrow_mut().tables().map(|(_, table)| table.unsaved_bytes()).sum()
+    }
+
+    /// Returns the number of changelog offsets since the last checkpoint.
+    pub(crate) fn unsaved_offsets(&self) -> i64 {
+        self.home.borrow().as_ref().map_or(0, |home| self.offset.get() - home.checkpoint.offset)
+    }
+}
+
+fn open_tables(folder: &Folder, checkpoint: &Checkpoint) -> Option<BTreeMap<i64, Table>> {
+    let tables = checkpoint.tables.iter().map(|number| Ok((*number, Table::open(folder.join(number))?)));
+    let tables: Result<_, TableError> = tables.collect();
+    tables
+        .inspect_err(|error| tracing::warn!(%error, "a store is damaged; restoring it from its changelog"))
+        .ok()
+}
+
+fn remove_other_tables(folder: &Folder, kept: &[i64]) -> Result<(), TableError> {
+    let tables = folder.names().into_iter().filter_map(|name| name.parse::<i64>().ok());
+    tables.filter(|table| !kept.contains(table)).try_for_each(|table| folder.join(table).remove())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_checkpoint_that_is_cut_or_changed_is_not_believed() {
+        let checkpoint = Checkpoint {
+            identity: "id/0".into(),
+            offset: 1234,
+            observed: -1,
+            sequence: 7,
+            tables: vec![4, 5],
+        };
+        let text = checkpoint.text();
+        assert_eq!(Checkpoint::parse(&text), Some(checkpoint));
+        for at in 0..text.trim_end().len() {
+            let mut changed = text.clone().into_bytes();
+            changed[at] ^= 1;
+            assert_eq!(Checkpoint::parse(&text[..at]), None);
+            assert_eq!(Checkpoint::parse(&String::from_utf8_lossy(&changed)), None);
+        }
+    }
+}
