@@ -62,6 +62,10 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "COMMAND")]
     pub(crate) node_command: Option<String>,
 
+    /// Instead of cycles: three instances of an exactly-once Streams application under fire for so long
+    #[arg(long, value_name = "SECONDS")]
+    pub(crate) streams: Option<u64>,
+
     /// The first of the ports, of which each node takes ten
     #[arg(long, value_name = "PORT", default_value_t = 29_000, value_parser = clap::value_parser!(u16).range(1..=60_000))]
     pub(crate) base_port: u16,
@@ -87,6 +91,14 @@ impl Arguments {
     /// The binary that was named, or the one that the sources make, in the profile in which this program was made.
     pub(crate) fn klamm(&self) -> Result<PathBuf> {
         self.klamm.clone().map_or_else(klamm_peers::build_klamm, Ok).map_err(Failure::new)
+    }
+
+    /// Puts the node settings that `--streams` needs before those of `--set`.
+    pub(crate) fn with_streams_settings(mut self) -> Self {
+        if self.streams.is_some() {
+            self.set.splice(..0, crate::streams::NODE_SETTINGS.iter().map(ToString::to_string));
+        }
+        self
     }
 
     /// The faults to draw from.

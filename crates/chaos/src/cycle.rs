@@ -20,7 +20,10 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<bool> {
     let temporary = tempfile::Builder::new().prefix("klamm-chaos-").tempdir()?;
     let folder = arguments.folder.clone().unwrap_or_else(|| temporary.path().to_owned());
     println!("seed {seed}, {} nodes, {} cycles, in {}", arguments.nodes, arguments.cycles, folder.display());
-    let outcome = run_in(arguments, seed, &folder).await;
+    let outcome = match arguments.streams {
+        Some(seconds) => crate::streams::run(arguments, seed, &folder, seconds).await,
+        None => run_in(arguments, seed, &folder).await,
+    };
     if arguments.keep || !matches!(outcome, Ok(true)) {
         let kept: PathBuf = temporary.keep();
         println!("logs and data are kept in {}", arguments.folder.as_ref().unwrap_or(&kept).display());

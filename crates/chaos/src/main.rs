@@ -23,6 +23,7 @@ mod proxy;
 mod report;
 mod settings;
 mod source;
+mod streams;
 mod sync;
 
 use std::process::ExitCode;
@@ -33,7 +34,7 @@ use crate::arguments::Arguments;
 use crate::failure::Result;
 
 fn main() -> ExitCode {
-    match run(&Arguments::parse()) {
+    match run(&Arguments::parse().with_streams_settings()) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(failure) => {

@@ -10,6 +10,7 @@ use std::process::Command;
 pub mod failover;
 pub mod jars;
 pub mod python;
+pub mod streams;
 
 /// Returns the folder for fetched software: `$KLAMM_PEERS`, or `~/.cache/klamm-peers`.
 pub fn folder() -> PathBuf {

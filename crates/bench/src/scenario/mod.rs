@@ -15,6 +15,7 @@ mod recompress;
 mod requests;
 mod stage;
 mod start;
+mod streams;
 mod transactions;
 mod warm;
 
@@ -129,6 +130,7 @@ pub(crate) fn all() -> Vec<Scenario> {
     all.extend(recompress::scenarios());
     all.extend([transactions::scenario(), rebalance::scenario()]);
     all.extend([start::scenario(), memory::scenario(), connections::scenario(), partitions::scenario()]);
+    all.extend(streams::scenarios());
     all.extend(cluster::scenarios());
     all
 }

@@ -14,6 +14,7 @@ mod numbered;
 mod python;
 mod rust_crates;
 mod sigkill;
+mod streams;
 
 /// All of them, in the order of the scorecard.
 pub(crate) fn all() -> Vec<Check> {
@@ -24,6 +25,7 @@ pub(crate) fn all() -> Vec<Check> {
         coordinators::CHECKS,
         franz_go::CHECKS,
         rust_crates::CHECKS,
+        streams::CHECKS,
         folders::CHECKS,
         sigkill::CHECKS,
         hostile::CHECKS,

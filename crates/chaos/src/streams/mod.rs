@@ -1,0 +1,148 @@
+//! Exactly-once under fire: three instances of a word count, while instances and nodes are killed.
+//!
+//! Instances are also stopped past their session timeout, which makes zombies, and lose their disks.
+
+mod words;
+
+use std::cell::Cell;
+use std::path::Path;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use self::words::Words;
+use crate::arguments::Arguments;
+use crate::cluster::Cluster;
+use crate::draw::{Draws, Kind};
+use crate::failure::{Failure, Result};
+use crate::node::Node;
+use crate::sync;
+
+const INSTANCES: u16 = 3;
+const APPLICATION: &str = "chaos";
+
+/// Settings of the nodes that let a dead instance's tasks move within a fault.
+pub(crate) const NODE_SETTINGS: &[&str] = &[
+    "group.streams.min.session.timeout.ms=4000",
+    "group.streams.session.timeout.ms=4000",
+    "group.streams.min.heartbeat.interval.ms=500",
+    "group.streams.heartbeat.interval.ms=500",
+    "group.streams.num.standby.replicas=1",
+    "transaction.state.log.num.partitions=3",
+    "transaction.abort.timed.out.transaction.cleanup.interval.ms=1000",
+];
+
+/// Without a cache each word gives one count; with little room for changes, stores are saved often.
+const INSTANCE_SETTINGS: &str = "\
+processing.guarantee=exactly_once_v2
+statestore.cache.max.bytes=0
+statestore.uncommitted.max.bytes=100000
+commit.interval.ms=300
+transaction.timeout.ms=5000
+request.timeout.ms=5000
+repartition.purge.interval.ms=5000
+";
+
+/// Returns whether every input was counted once.
+pub(crate) async fn run(arguments: &Arguments, seed: u64, folder: &Path, seconds: u64) -> Result<bool> {
+    let mut cluster = Cluster::start(arguments, folder, false).await?;
+    in_sync(&cluster, arguments).await?;
+    let words = Words::create(cluster.bootstrap(), APPLICATION).await?;
+    let instances = (1..=INSTANCES).map(|id| start_instance(id, folder, &cluster.bootstrap()));
+    let mut instances = instances.collect::<Result<Vec<_>>>()?;
+    let (until, counted) = (Instant::now() + Duration::from_secs(seconds), Cell::new(0));
+    let nodes = harm_nodes(&mut cluster, arguments, seed, until);
+    let faults = async { tokio::try_join!(nodes, harm_instances(&mut instances, seed, until, &counted)) };
+    let (sent, total) = tokio::sync::oneshot::channel();
+    let load = async {
+        let (count, faults) = tokio::try_join!(words.send(arguments.rate, until), faults)?;
+        println!("\n{} faults of nodes, {} of instances; {count} words sent", faults.0, faults.1);
+        sent.send(count).map_err(|_| Failure::new("the reader has ended early"))
+    };
+    let ((), mut counts) = tokio::try_join!(load, words.follow(&counted, total))?;
+    for instance in &mut instances {
+        check_alive(instance)?;
+        instance.stop().await?;
+    }
+    counts.finish().await?;
+    println!("{} counts read with read_committed: every input was counted once", counted.get());
+    Ok(true)
+}
+
+fn start_instance(id: u16, folder: &Path, bootstrap: &str) -> Result<Node> {
+    let program = klamm_peers::streams::example("workloads").map_err(Failure::new)?;
+    let command = vec![program.display().to_string(), "word-count".to_owned()];
+    let mut instance = Node::new(id, folder.join(format!("instance-{id}")), command)?;
+    let own = format!(
+        "application.id={APPLICATION}\nbootstrap.servers={bootstrap}\nstate.dir={}\n",
+        instance.data().display()
+    );
+    std::fs::write(instance.settings(), own + INSTANCE_SETTINGS)?;
+    instance.start()?;
+    Ok(instance)
+}
+
+async fn in_sync(cluster: &Cluster, arguments: &Arguments) -> Result<Duration> {
+    let waited = sync::wait(&cluster.addresses(), arguments.sync_within(), || Ok(())).await?;
+    waited.map_err(|missing| Failure::new(format!("the cluster is not in sync: {missing}")))
+}
+
+fn check_alive(instance: &mut Node) -> Result<()> {
+    match instance.has_died()? {
+        true => Err(Failure::new(format!("instance {} ended by itself", instance.id))),
+        false => Ok(()),
+    }
+}
+
+/// Returns the number of faults.
+async fn harm_nodes(cluster: &mut Cluster, arguments: &Arguments, seed: u64, until: Instant) -> Result<u32> {
+    let mut kinds: Vec<_> = arguments.faults.iter().copied().filter(|kind| *kind != Kind::FullDisk).collect();
+    if kinds.is_empty() {
+        kinds = vec![Kind::Kill, Kind::Kill, Kind::Kill, Kind::Pause, Kind::KillAll];
+    }
+    let (mut draws, mut faults) = (Draws::new(seed, arguments.nodes, kinds), 0);
+    while Instant::now() < until {
+        let draw = draws.draw();
+        sleep(6 * draw.after).await;
+        println!("node {}: {} for {:.1?}", draw.node, draw.kind, draw.lasts);
+        cluster.suffer(&draw).await?;
+        in_sync(cluster, arguments).await?;
+        faults += 1;
+    }
+    Ok(faults)
+}
+
+/// Returns the number of faults.
+async fn harm_instances(
+    instances: &mut [Node],
+    seed: u64,
+    until: Instant,
+    counted: &Cell<u64>,
+) -> Result<u32> {
+    let kinds = vec![Kind::Kill, Kind::Kill, Kind::Pause, Kind::Wipe, Kind::Restart];
+    let (mut draws, mut faults) = (Draws::new(!seed, INSTANCES, kinds), 0);
+    while Instant::now() < until {
+        let draw = draws.draw();
+        sleep(3 * draw.after).await;
+        instances.iter_mut().try_for_each(check_alive)?;
+        println!(
+            "instance {}: {} for {:.1?}; {} counted so far",
+            draw.node,
+            draw.kind,
+            draw.lasts,
+            counted.get()
+        );
+        let instance = &mut instances[usize::from(draw.node) - 1];
+        match draw.kind {
+            Kind::Pause => instance.pause()?,
+            Kind::Restart => drop(instance.stop().await?),
+            Kind::Wipe => instance.kill().and_then(|()| instance.wipe())?,
+            _ => instance.kill()?,
+        }
+        sleep(draw.lasts).await;
+        instance.go_on()?;
+        instance.start()?;
+        faults += 1;
+    }
+    Ok(faults)
+}
