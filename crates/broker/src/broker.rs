@@ -64,6 +64,7 @@ pub(crate) struct Broker {
     pub(crate) shared_partitions: Arc<SharedPartitions>,
     pub(crate) controller: ControllerHandle,
     pub(crate) peers: Peers,
+    pub(crate) controllers: Peers,
     pub(crate) fetch_sessions: Mutex<FetchSessions>,
     pub(crate) moves: Moves,
     pub(crate) untold_replicas: UntoldReplicas,
@@ -193,7 +194,12 @@ impl Broker {
         Duration::from_millis(self.config().controller_socket_timeout_ms.max(1) as u64)
     }
 
-    /// The cluster's other nodes.
+    /// Connections to the controllers' listener of other nodes.
+    pub(crate) fn controllers(&self) -> &Peers {
+        &self.controllers
+    }
+
+    /// Connections to the inter-broker listener of other nodes.
     pub(crate) fn peers(&self) -> &Peers {
         &self.peers
     }

@@ -21,7 +21,7 @@ pub use controller::{DriverError, MetadataLogError};
 pub use log_level::LogLevel;
 pub use observer::{Observer, ReplicaStatus};
 pub use security::SecurityError;
-pub use security::listener_security::{KeysError, ListenerSecurityError};
+pub use security::listener_security::ListenerSecurityError;
 pub use server::format::{
     FormatError, FormatOptions, FormattedDirectory, InitialController, InitialControllers,
     NoInitialController, format, format_with_users,

@@ -115,6 +115,18 @@ pub(crate) const LAST_COMMIT_MS_MAX: u64 = 1000;
 /// measured.
 pub(crate) const QUOTA_USERS_MAX: usize = 10_000;
 
+/// How long a client may take for its TLS handshake, and again for its first login.
+pub(crate) const AUTHENTICATION_MS_MAX: u64 = 30_000;
+
+/// How often key stores and trust stores are checked for changes.
+pub(crate) const STORE_CHECK_MS: u64 = 2000;
+
+/// The pause after a fetch of signing keys, so that tokens with invented key ids cannot flood the identity provider.
+pub(crate) const JWKS_FETCH_INTERVAL_MS_MIN: u64 = 10_000;
+
+/// How often a node logs that its authentication with other nodes fails.
+pub(crate) const PEER_REFUSAL_LOG_INTERVAL_MS: u64 = 10_000;
+
 /// Images of the metadata that wait to be published. Beyond the bound those in between are left out, and the node goes on with the last.
 pub(crate) const PUBLICATIONS_WAITING_MAX: usize = 64;
 

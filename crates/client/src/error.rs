@@ -31,7 +31,7 @@ impl fmt::Display for BrokerName {
 /// Why there is no connection to a broker.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ConnectError {
-    /// The socket could not be opened.
+    /// The socket could not be opened or secured; see [`ConnectError::is_authentication`].
     #[error("cannot connect to {broker}: {source}")]
     Dial {
         /// Whom.
@@ -70,6 +70,24 @@ pub enum ConnectError {
         /// The id.
         id: i32,
     },
+}
+
+/// The source of a [`ConnectError::Dial`] that no retry can mend. A variant of its own would break exhaustive matches of users.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct AuthenticationFailure(String);
+
+impl ConnectError {
+    /// Returns whether a certificate or a login was refused by either side, or the settings for them cannot be used.
+    pub fn is_authentication(&self) -> bool {
+        let Self::Dial { source, .. } = self else { return false };
+        source.get_ref().is_some_and(|inner| inner.is::<AuthenticationFailure>())
+    }
+
+    pub(crate) fn authentication(broker: BrokerName, reason: String) -> Self {
+        let source = std::io::Error::new(std::io::ErrorKind::PermissionDenied, AuthenticationFailure(reason));
+        Self::Dial { broker, source: Arc::new(source) }
+    }
 }
 
 /// Why a request has no usable answer.
@@ -141,7 +159,8 @@ impl RequestError {
     pub fn is_retriable(&self) -> bool {
         match self {
             Self::Connect(ConnectError::Negotiation { .. }) => false,
-            Self::Connect(_) | Self::Disconnected { .. } | Self::TimedOut { .. } => true,
+            Self::Connect(error) => !error.is_authentication(),
+            Self::Disconnected { .. } | Self::TimedOut { .. } => true,
             Self::Refused { code, .. } => code.is_retriable(),
             Self::Unsupported { .. } | Self::Encode { .. } | Self::Decode { .. } => false,
         }

@@ -5,7 +5,8 @@
 //! argument; the tasks around them only talk. Everything goes through one cluster of connections and metadata.
 //!
 //! Settings have Kafka's names: [`ProducerConfig`], [`ConsumerConfig`] and [`AdminConfig`] are built from names and
-//! values and say what is wrong with them.
+//! values and say what is wrong with them. That includes `security.protocol`, `ssl.*` and `sasl.*`; PKCS#12 stores, OAuth servers and
+//! Kerberos need the cargo features `pkcs12`, `oauth` and `gssapi`.
 //!
 //! ```no_run
 //! use klamm_client::{Consumer, ConsumerConfig, Event, Producer, ProducerConfig, ProducerRecord, StartAt, TopicPartition};
@@ -43,6 +44,7 @@ mod error;
 mod producer;
 mod topic_partition;
 
+pub use klamm_net::SecuritySettings;
 pub use klamm_protocol::{ErrorCode, Uuid};
 pub use klamm_records::{Compression, Header, Headers, Record, RecordError};
 

@@ -21,7 +21,7 @@ pub enum Name {
     Unknown(Option<&'static str>),
 }
 
-/// Settings that may also name a SASL mechanism.
+/// Settings that may also name a SASL mechanism, beside those of OAUTHBEARER.
 const PER_MECHANISM: &[&str] = &[
     "sasl.jaas.config",
     "sasl.login.callback.handler.class",
@@ -125,7 +125,7 @@ pub(crate) fn setting_of(name: &str) -> Option<&'static Setting> {
 
 /// Whether Klamm acts on this setting where it is made for one listener: those of TLS and SASL.
 pub(crate) fn counts_for_listeners(setting: &Setting) -> bool {
-    let is_security = ["ssl.", "sasl.", "connections.max.reauth"].iter();
+    let is_security = ["ssl.", "sasl.", "connections.max.reauth", "principal."].iter();
     setting.status == Status::Done && is_security.copied().any(|prefix| setting.name.starts_with(prefix))
 }
 
@@ -133,7 +133,9 @@ fn listener_setting(name: &str) -> Option<&'static Setting> {
     let (_listener, rest) = name.strip_prefix("listener.name.")?.split_once('.')?;
     table::find(Scope::Broker, rest).or_else(|| {
         let (_mechanism, rest) = rest.split_once('.')?;
-        table::find(Scope::Broker, rest).filter(|setting| PER_MECHANISM.contains(&setting.name))
+        table::find(Scope::Broker, rest).filter(|setting| {
+            PER_MECHANISM.contains(&setting.name) || setting.name.starts_with("sasl.oauthbearer.")
+        })
     })
 }
 

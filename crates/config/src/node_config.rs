@@ -94,6 +94,8 @@ pub struct NodeConfig {
     pub inter_broker_listener: String,
     /// Names of the controllers' listeners; brokers use the first.
     pub controller_listener_names: Vec<String>,
+    /// How connections to the first of them are secured.
+    pub controller_protocol: SecurityProtocol,
     /// The fixed set of controllers; empty when the metadata log holds the set.
     pub voters: Vec<Voter>,
     /// Where to find the controllers when the metadata log holds their set.
@@ -166,6 +168,7 @@ impl NodeConfig {
             controller_listeners,
             inter_broker_listener: protocols.inter_broker(layers, &raw)?,
             controller_listener_names: raw.controller_listener_names.clone().unwrap_or_default(),
+            controller_protocol: protocols.of_controllers(&raw),
             voters: parsed(&raw.controller_quorum_voters),
             bootstrap_servers: parsed(&raw.controller_quorum_bootstrap_servers),
             log_dirs,
@@ -389,13 +392,15 @@ impl Protocols {
                 "{setting} holds {name}, but listener.security.protocol.map does not say what it speaks"
             ))
         })?;
-        require(!protocol.has_tls(), || {
-            format!(
-                "{setting}: {name} speaks {}, which Klamm does not do yet; use PLAINTEXT or SASL_PLAINTEXT",
-                protocol.name()
-            )
-        })?;
         Ok(Listener { name, host, port, protocol })
+    }
+
+    fn of_controllers(&self, raw: &Raw) -> SecurityProtocol {
+        let first = raw.controller_listener_names.iter().flatten().next();
+        first
+            .and_then(|name| self.0.get(&name.to_uppercase()))
+            .copied()
+            .unwrap_or(SecurityProtocol::Plaintext)
     }
 
     fn inter_broker(&self, layers: &Layers, raw: &Raw) -> Result<String, Conflict> {

@@ -3,7 +3,7 @@
 //! Each setting is looked up for the listener first, `listener.name.<listener>.<setting>`, then for the
 //! node.
 
-use crate::layers::Layers;
+use crate::layers::{Layers, Values};
 use crate::setting::Setting;
 use crate::snapshot::snapshot;
 use crate::value::Value;
@@ -13,7 +13,6 @@ snapshot! {
     pub SecurityConfig of Broker {
         authorizer_class_name: String = "authorizer.class.name",
         connection_failed_authentication_delay_ms: i32 = "connection.failed.authentication.delay.ms",
-        connections_max_reauth_ms: i64 = "connections.max.reauth.ms",
         delegation_token_expiry_check_interval_ms: i64 = "delegation.token.expiry.check.interval.ms",
         delegation_token_expiry_time_ms: i64 = "delegation.token.expiry.time.ms",
         delegation_token_max_lifetime_ms: i64 = "delegation.token.max.lifetime.ms",
@@ -23,18 +22,61 @@ snapshot! {
         quota_window_num: i32 = "quota.window.num",
         quota_window_size_seconds: i32 = "quota.window.size.seconds",
         sasl_enabled_mechanisms: Vec<String> = "sasl.enabled.mechanisms",
-        sasl_jaas_config: Option<String> = "sasl.jaas.config",
         sasl_mechanism_controller_protocol: String = "sasl.mechanism.controller.protocol",
         sasl_mechanism_inter_broker_protocol: String = "sasl.mechanism.inter.broker.protocol",
         sasl_oauthbearer_clock_skew_seconds: i32 = "sasl.oauthbearer.clock.skew.seconds",
         sasl_oauthbearer_expected_audience: Vec<String> = "sasl.oauthbearer.expected.audience",
         sasl_oauthbearer_expected_issuer: Option<String> = "sasl.oauthbearer.expected.issuer",
-        sasl_oauthbearer_jwks_endpoint_url: Option<String> = "sasl.oauthbearer.jwks.endpoint.url",
         sasl_oauthbearer_scope_claim_name: String = "sasl.oauthbearer.scope.claim.name",
         sasl_oauthbearer_sub_claim_name: String = "sasl.oauthbearer.sub.claim.name",
         sasl_server_max_receive_size: i32 = "sasl.server.max.receive.size",
     }
 }
+
+/// Settings that are handed on as text, to code that brokers share with clients.
+pub(crate) const TEXT_NAMES: &[&str] = &[
+    "connections.max.reauth.ms",
+    "principal.builder.class",
+    "sasl.enabled.mechanisms",
+    "sasl.jaas.config",
+    "sasl.kerberos.principal.to.local.rules",
+    "sasl.kerberos.service.name",
+    "sasl.login.callback.handler.class",
+    "sasl.login.connect.timeout.ms",
+    "sasl.login.read.timeout.ms",
+    "sasl.login.refresh.window.factor",
+    "sasl.oauthbearer.allow.unverified.audience",
+    "sasl.oauthbearer.allow.unverified.issuer",
+    "sasl.oauthbearer.client.credentials.client.id",
+    "sasl.oauthbearer.client.credentials.client.secret",
+    "sasl.oauthbearer.jwks.endpoint.refresh.ms",
+    "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms",
+    "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms",
+    "sasl.oauthbearer.jwks.endpoint.url",
+    "sasl.oauthbearer.jwt.validator.class",
+    "sasl.oauthbearer.scope",
+    "sasl.oauthbearer.token.endpoint.url",
+    "sasl.server.callback.handler.class",
+    "ssl.allow.dn.changes",
+    "ssl.allow.san.changes",
+    "ssl.cipher.suites",
+    "ssl.client.auth",
+    "ssl.enabled.protocols",
+    "ssl.endpoint.identification.algorithm",
+    "ssl.engine.factory.class",
+    "ssl.key.password",
+    "ssl.keystore.certificate.chain",
+    "ssl.keystore.key",
+    "ssl.keystore.location",
+    "ssl.keystore.password",
+    "ssl.keystore.type",
+    "ssl.principal.mapping.rules",
+    "ssl.protocol",
+    "ssl.truststore.certificates",
+    "ssl.truststore.location",
+    "ssl.truststore.password",
+    "ssl.truststore.type",
+];
 
 impl SecurityConfig {
     /// The settings of a node, whatever listeners say.
@@ -47,22 +89,23 @@ impl SecurityConfig {
         Self::read(|setting| of_listener(layers, listener, setting))
     }
 
-    /// The login modules for one mechanism of a listener, in the JAAS format.
-    pub fn jaas<'l>(layers: &'l Layers, listener: &str, mechanism: &str) -> Option<&'l str> {
-        const NAME: &str = "sasl.jaas.config";
-        let (listener, mechanism) = (listener.to_lowercase(), mechanism.to_lowercase());
-        let names = [
-            format!("listener.name.{listener}.{mechanism}.{NAME}"),
-            format!("listener.name.{listener}.{NAME}"),
-            NAME.to_owned(),
-        ];
-        names.iter().find_map(|name| layers.text(name))
+    /// Returns the texts that are set for TLS and SASL on a listener, by their plain names. With a mechanism,
+    /// `listener.name.<listener>.<mechanism>.<setting>` comes first.
+    pub fn texts(layers: &Layers, listener: &str, mechanism: Option<&str>) -> Values {
+        let of_listener = format!("listener.name.{}.", listener.to_lowercase());
+        let of_mechanism = mechanism.map(|mechanism| format!("{of_listener}{}.", mechanism.to_lowercase()));
+        let prefixes: Vec<_> = of_mechanism.into_iter().chain([of_listener, String::new()]).collect();
+        let text = |name| prefixes.iter().find_map(|prefix| layers.text(&format!("{prefix}{name}")));
+        TEXT_NAMES.iter().filter_map(|&name| Some((name.to_owned(), text(name)?.to_owned()))).collect()
     }
 }
 
 fn of_listener(layers: &Layers, listener: &str, setting: &'static Setting) -> Value {
-    let name = format!("listener.name.{}.{}", listener.to_lowercase(), setting.name);
-    match layers.text(&name) {
+    let text = |mechanism| {
+        layers.text(&format!("listener.name.{}.{mechanism}{}", listener.to_lowercase(), setting.name))
+    };
+    let of_mechanism = text("oauthbearer.").filter(|_| setting.name.starts_with("sasl.oauthbearer."));
+    match of_mechanism.or(text("")) {
         Some(text) => setting.parse(text).expect("layers hold valid values only"),
         None => layers.effective(setting),
     }
@@ -85,7 +128,8 @@ mod tests {
         let mechanisms = |listener| SecurityConfig::for_listener(&layers, listener).sasl_enabled_mechanisms;
         assert_eq!(mechanisms("INTERNAL"), ["SCRAM-SHA-512"]);
         assert_eq!(mechanisms("OTHER"), ["PLAIN"]);
-        assert_eq!(SecurityConfig::jaas(&layers, "INTERNAL", "PLAIN"), Some("a"));
-        assert_eq!(SecurityConfig::jaas(&layers, "INTERNAL", "SCRAM-SHA-512"), Some("b"));
+        let texts = |mechanism| SecurityConfig::texts(&layers, "INTERNAL", Some(mechanism));
+        assert_eq!(texts("PLAIN")["sasl.jaas.config"], "a");
+        assert_eq!(texts("SCRAM-SHA-512")["sasl.jaas.config"], "b");
     }
 }

@@ -22,6 +22,7 @@ fn read_by_brokers() -> BTreeSet<&'static str> {
         BrokerConfig::NAMES.iter().chain(node_config::NODE_NAMES).copied().chain(inherited).collect();
     names.extend(READ_BY_THE_START);
     names.extend(SecurityConfig::NAMES);
+    names.extend(crate::security_config::TEXT_NAMES);
     for name in names.clone() {
         let mut setting = table::known(Scope::Broker, name);
         while let Some((next, _)) = setting.fallback {

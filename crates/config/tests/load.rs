@@ -100,7 +100,7 @@ fn a_server_properties_file_works_as_it_is() {
 #[test]
 fn what_has_no_effect_is_told() {
     let text = "num.io.threads=9\nnum.network.threads=3\nlog.cleaner.threads=2\nsuper.users=User:a\n\
-                zookeeper.session.timeout.ms=1\nlistener.name.a.ssl.protocol=x\nnum.partitions=2\nnum.partitions=3\n";
+                zookeeper.session.timeout.ms=1\nlistener.name.a.max.connections=5\nnum.partitions=2\nnum.partitions=3\n";
     let loaded = load_file(text, Options::default()).unwrap();
     let warnings: Vec<_> = loaded.warnings.iter().map(ToString::to_string).collect();
     let texts: Vec<_> =
@@ -109,7 +109,7 @@ fn what_has_no_effect_is_told() {
         texts,
         [
             ":7: num.partitions is set again further on, and this value does not count",
-            ":6: listener.name.a.ssl.protocol is not implemented yet and has no effect",
+            ":6: listener.name.a.max.connections is not implemented yet and has no effect",
             ":3: log.cleaner.threads is not implemented yet and has no effect",
             ":1: num.io.threads has no effect: Klamm has nothing that it would tune",
             ":5: zookeeper.session.timeout.ms no longer exists since Kafka 4.0 and has no effect",
@@ -250,10 +250,6 @@ const CONFLICTS: &[(&str, &str)] = &[
     ("listeners=PLAINTEXT:9092", "listeners: PLAINTEXT:9092 is not of the form NAME://host:port"),
     ("listeners=PLAINTEXT://:1,CONTROLLER://:1", "listeners: PLAINTEXT and CONTROLLER have the same port, 1"),
     ("listeners=PLAINTEXT://:1,PLAINTEXT://:2,CONTROLLER://:3", "listeners holds PLAINTEXT twice"),
-    (
-        "listeners=SSL://:1,CONTROLLER://:3",
-        "listeners: SSL speaks SSL, which Klamm does not do yet; use PLAINTEXT or SASL_PLAINTEXT",
-    ),
     (
         "listeners=X://:1,CONTROLLER://:3",
         "listeners holds X, but listener.security.protocol.map does not say what it speaks",

@@ -17,6 +17,12 @@ impl From<AdminError> for Failure {
 impl From<RequestError> for Failure {
     fn from(error: RequestError) -> Self {
         match error {
+            RequestError::Connect(error) if error.is_authentication() => Failure::new(error.to_string()),
+            RequestError::Connect(ConnectError::Closed { .. }) | RequestError::Disconnected { .. } => {
+                Failure::new(format!(
+                    "{error}; check that security.protocol in --command-config is the listener's"
+                ))
+            }
             RequestError::Connect(ConnectError::Dial { .. } | ConnectError::TimedOut { .. }) => {
                 Failure::new(format!(
                     "{error}; is a broker running there? klamm start runs one, --bootstrap-server names another"

@@ -4,6 +4,7 @@ use clap::{ArgAction, Parser, Subcommand};
 
 use crate::acl::AclCommand;
 use crate::broker::BrokerCommand;
+use crate::cert::CertCommand;
 use crate::cluster::ClusterCommand;
 use crate::completions::{CompleteNames, Completions};
 use crate::config::ConfigCommand;
@@ -85,6 +86,8 @@ pub(crate) enum Command {
     Broker(BrokerCommand),
     #[command(subcommand)]
     Log(LogCommand),
+    #[command(subcommand)]
+    Cert(CertCommand),
     Settings(Settings),
     RandomUuid(RandomUuid),
     Completions(Completions),

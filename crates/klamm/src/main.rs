@@ -9,6 +9,7 @@ mod advice;
 mod arguments;
 mod base64;
 mod broker;
+mod cert;
 mod cli;
 mod cluster;
 mod completions;
@@ -93,6 +94,7 @@ fn run(command: &Command, verbose: u8) -> Result<(), Failure> {
         Command::Partition(command) => block_on(command.run()),
         Command::Broker(command) => block_on(command.run()),
         Command::Log(command) => command.run(),
+        Command::Cert(command) => command.run(),
         Command::Settings(command) => command.run(),
         Command::RandomUuid(command) => command.run(),
         Command::Completions(command) => command.run(),

@@ -20,8 +20,9 @@ const PROOF: &[&str] = &["peers", "sim", "chaos", "conformance", "bench"];
 
 /// What each program may use besides the vocabulary.
 const PROGRAMS: &[(&str, &[&str])] = &[
-    ("client", &["net", "security"]),
-    ("broker", &["quorum", "controller", "replica", "coordinator", "security", "log", "net"]),
+    ("login", &["net", "security"]),
+    ("client", &["net", "security", "login"]),
+    ("broker", &["quorum", "controller", "replica", "coordinator", "security", "log", "net", "login"]),
     ("streams", &["client"]),
     ("connect", &["client", "net"]),
     ("connectors", &["connect", "client", "net"]),

@@ -1,4 +1,4 @@
-//! Sockets: listening, dialling, framing and sending.
+//! Sockets: listening, dialling, TLS, framing and sending.
 //!
 //! This is the only crate that names sockets. The rest of Klamm sees a [`Network`] (the seam that a simulation
 //! replaces), [`Stream`]s, and two buffers: [`Inbound`] cuts frames out of what a peer sends, [`Outbound`] holds what
@@ -16,10 +16,13 @@ mod inbound;
 mod network;
 mod outbound;
 pub mod peer;
+mod security_settings;
 mod stream;
+pub mod tls;
 
 pub use buffer_pool::BufferPool;
 pub use inbound::{FrameError, Inbound};
 pub use network::{Accepted, BoxFuture, Listener, Network, SocketBuffers, TcpNetwork};
 pub use outbound::{FileSlice, FileSource, Outbound};
+pub use security_settings::{SecuritySettings, SettingError};
 pub use stream::{AsyncStream, Stream};

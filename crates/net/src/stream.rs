@@ -1,13 +1,15 @@
 //! One connection's two-way byte stream.
 
-use std::io;
+use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
+use rustix::net::SendFlags;
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
 
 use crate::FileSlice;
+use crate::tls::TlsStream;
 
 /// What any other kind of connection (a simulated one) must be able to do.
 pub trait AsyncStream: AsyncRead + AsyncWrite + Unpin + Send {}
@@ -17,6 +19,8 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> AsyncStream for T {}
 pub enum Stream {
     /// A kernel socket.
     Tcp(TcpStream),
+    /// A TLS session over one of the others.
+    Tls(Box<TlsStream>),
     /// Anything else.
     Other(Box<dyn AsyncStream>),
 }
@@ -29,16 +33,33 @@ impl Stream {
         let mut read = ReadBuf::new(buffer);
         match self {
             Stream::Tcp(socket) => ready!(Pin::new(socket).poll_read(cx, &mut read))?,
+            Stream::Tls(stream) => return stream.poll_read(cx, read.initialized_mut()),
             Stream::Other(stream) => ready!(Pin::new(stream).poll_read(cx, &mut read))?,
         }
         Poll::Ready(Ok(read.filled().len()))
     }
 
     /// Sends some of `bytes`. `more` says that something follows at once, so that a packet need not leave yet.
+    /// Call [`Stream::poll_flush`] after the last write.
     pub fn poll_write(&mut self, cx: &mut Context<'_>, bytes: &[u8], more: bool) -> Poll<io::Result<usize>> {
         match self {
             Stream::Tcp(socket) => poll_socket(socket, cx, |socket| send(socket, bytes, more)),
+            Stream::Tls(stream) => stream.poll_write(cx, bytes),
             Stream::Other(stream) => Pin::new(stream).poll_write(cx, bytes),
+        }
+    }
+
+    /// Sends some of `parts`, with one system call on a socket.
+    pub(crate) fn poll_write_vectored(
+        &mut self,
+        cx: &mut Context<'_>,
+        parts: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        match self {
+            Stream::Tcp(socket) => poll_socket(socket, cx, |socket| {
+                Ok(rustix::net::sendmsg(socket, parts, &mut Default::default(), SendFlags::NOSIGNAL)?)
+            }),
+            _ => self.poll_write(cx, parts.first().map_or(&[], |part| part), false),
         }
     }
 
@@ -57,14 +78,21 @@ impl Stream {
                     sent => Poll::Ready(sent),
                 }
             }
+            Stream::Tls(stream) => stream.poll_write_file(cx, slice, length),
             _ => self.poll_write_copied(cx, slice, length),
         }
+    }
+
+    /// Returns whether written bytes still wait for [`Stream::poll_flush`].
+    pub fn has_unsent(&self) -> bool {
+        matches!(self, Stream::Tls(stream) if stream.has_unsent())
     }
 
     /// Waits until nothing is left in a user-space buffer of the stream. A kernel socket has none.
     pub fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self {
             Stream::Tcp(_) => Poll::Ready(Ok(())),
+            Stream::Tls(stream) => stream.poll_flush(cx),
             Stream::Other(stream) => Pin::new(stream).poll_flush(cx),
         }
     }
@@ -98,7 +126,6 @@ fn poll_socket(
 }
 
 fn send(socket: &TcpStream, bytes: &[u8], more: bool) -> io::Result<usize> {
-    use rustix::net::SendFlags;
     let flags = if more { SendFlags::MORE | SendFlags::NOSIGNAL } else { SendFlags::NOSIGNAL };
     Ok(rustix::net::send(socket, bytes, flags)?)
 }

@@ -7,12 +7,27 @@ use std::fmt;
 use thiserror::Error;
 
 /// One login module.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct LoginModule {
     /// Name of the class, without its package.
     pub class: String,
     /// The options, among them passwords.
     pub options: BTreeMap<String, String>,
+}
+
+impl LoginModule {
+    /// Returns an option's value; `None` if it is unset or empty.
+    pub fn option(&self, name: &str) -> Option<&str> {
+        self.options.get(name).map(String::as_str).filter(|value| !value.is_empty())
+    }
+
+    /// Returns the options whose names begin with `prefix`, without it.
+    pub fn options_under(&self, prefix: &str) -> BTreeMap<String, String> {
+        let options = self.options.iter();
+        options
+            .filter_map(|(name, value)| Some((name.strip_prefix(prefix)?.to_owned(), value.clone())))
+            .collect()
+    }
 }
 
 /// Options never reach a log.
@@ -67,14 +82,17 @@ pub fn parse(text: &str) -> Result<Vec<LoginModule>, JaasError> {
     Ok(modules)
 }
 
-/// Words, `=` and `;`. What stands in quotation marks is one word; a backslash there takes the next
-/// character as it is.
+/// Returns words, `=` and `;`, without comments. Text in quotation marks is one word, with backslash escapes as in Java.
 fn tokens(text: &str) -> Result<Vec<String>, JaasError> {
     let mut tokens = Vec::new();
     let mut rest = text.chars().peekable();
     while let Some(c) = rest.next() {
         match c {
             c if c.is_whitespace() => {}
+            '/' if rest.next_if_eq(&'/').is_some() => while rest.next_if(|c| *c != '\n').is_some() {},
+            '/' if rest.next_if_eq(&'*').is_some() => {
+                while rest.next().is_some_and(|c| c != '*' || rest.next_if_eq(&'/').is_none()) {}
+            }
             '=' | ';' => tokens.push(c.to_string()),
             '"' | '\'' => tokens.push(quoted(&mut rest, c)?),
             c => {
@@ -94,7 +112,12 @@ fn quoted(rest: &mut impl Iterator<Item = char>, mark: char) -> Result<String, J
     let mut word = String::new();
     loop {
         match rest.next().ok_or(JaasError::OpenQuote)? {
-            '\\' => word.push(rest.next().ok_or(JaasError::OpenQuote)?),
+            '\\' => word.push(match rest.next().ok_or(JaasError::OpenQuote)? {
+                'n' => '\n',
+                'r' => '\r',
+                't' => '\t',
+                c => c,
+            }),
             c if c == mark => return Ok(word),
             c => word.push(c),
         }
@@ -122,6 +145,12 @@ mod tests {
         ];
         assert_eq!(options, expected);
         assert_eq!(format!("{:?}", modules[0]), "PlainLoginModule with 4 options");
+    }
+
+    #[test]
+    fn users_in_comments_do_not_exist() {
+        let modules = parse("M required /* user_a=\"1\" **/ user_b=\"/*\\t\" //user_c=\"3\"\n;").unwrap();
+        assert_eq!(modules[0].options_under("user_"), [("b".to_owned(), "/*\t".to_owned())].into());
     }
 
     #[test]

@@ -3,7 +3,7 @@
 //! - [`acl`]: decisions of Kafka's `StandardAuthorizer`.
 //! - [`sasl`]: both sides of logins by PLAIN, SCRAM and OAUTHBEARER.
 //! - [`delegation_token`]: passwords derived from a token's id and the cluster's secret.
-//! - [`ssl_principal`]: user names from certificates.
+//! - `ssl_principal`, `kerberos_principal`: user names from certificates and from tickets.
 //! - [`jaas`]: login modules in settings.
 //! - [`quota`]: which quota applies to a client, and how long to throttle it.
 //!
@@ -14,9 +14,12 @@ pub mod acl;
 pub mod delegation_token;
 mod initial_user;
 pub mod jaas;
+#[cfg(feature = "principal-rules")]
+pub mod kerberos_principal;
 mod principal;
 pub mod quota;
 pub mod sasl;
+#[cfg(feature = "principal-rules")]
 pub mod ssl_principal;
 
 pub use initial_user::{InitialUser, InvalidUser};

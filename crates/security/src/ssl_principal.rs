@@ -20,7 +20,7 @@ enum Rule {
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Case {
+pub(crate) enum Case {
     Kept,
     Lower,
     Upper,
@@ -28,7 +28,7 @@ enum Case {
 
 /// A rule that cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("ssl.principal.mapping.rules: '{rule}' is no valid rule: {reason}")]
+#[error("'{rule}' is not a valid rule: {reason}")]
 pub struct InvalidRule {
     rule: String,
     reason: String,
@@ -61,7 +61,7 @@ impl PrincipalRules {
             match rule {
                 Rule::Default => return Ok(name.to_owned()),
                 Rule::Rewrite { whole, pattern, replacement, case } if whole.is_match(name) => {
-                    let text = replace_all(pattern, name, replacement)
+                    let text = replace(pattern, name, replacement, usize::MAX)
                         .ok_or_else(|| MappingError::Replacement(replacement.clone()))?;
                     return Ok(case.apply(text));
                 }
@@ -73,7 +73,15 @@ impl PrincipalRules {
 }
 
 impl Case {
-    fn apply(self, text: String) -> String {
+    pub(crate) fn from_letter(letter: Option<&str>) -> Self {
+        match letter {
+            Some("L") => Self::Lower,
+            Some("U") => Self::Upper,
+            _ => Self::Kept,
+        }
+    }
+
+    pub(crate) fn apply(self, text: String) -> String {
         match self {
             Self::Kept => text,
             Self::Lower => text.to_lowercase(),
@@ -82,7 +90,7 @@ impl Case {
     }
 }
 
-fn built_in(pattern: &str) -> Regex {
+pub(crate) fn built_in(pattern: &str) -> Regex {
     Regex::new(pattern).expect("the pattern is a constant")
 }
 
@@ -98,11 +106,7 @@ impl Rule {
         }
         let (Some(pattern), Some(replacement)) = (parts.get(2), parts.get(3)) else { return Ok(None) };
         let compile = |pattern: &str| Regex::new(pattern).map_err(|error| invalid(error.to_string()));
-        let case = match parts.get(4).map(|case| case.as_str()) {
-            Some("L") => Case::Lower,
-            Some("U") => Case::Upper,
-            _ => Case::Kept,
-        };
+        let case = Case::from_letter(parts.get(4).map(|case| case.as_str()));
         Ok(Some(Self::Rewrite {
             whole: compile(&format!(r"\A(?:{})\z", pattern.as_str()))?,
             pattern: compile(pattern.as_str())?,
@@ -112,11 +116,12 @@ impl Rule {
     }
 }
 
-/// Replaces every match as Java does: an empty match may follow directly on another one. `None` if the
+/// Replaces up to `limit` matches as Java does: an empty match may follow directly on another one. `None` if the
 /// replacement names a group that does not exist.
-fn replace_all(pattern: &Regex, text: &str, replacement: &str) -> Option<String> {
+pub(crate) fn replace(pattern: &Regex, text: &str, replacement: &str, mut limit: usize) -> Option<String> {
     let (mut result, mut copied, mut from) = (String::new(), 0, 0);
-    while from <= text.len() {
+    while from <= text.len() && limit > 0 {
+        limit -= 1;
         let Some(captures) = pattern.captures_at(text, from) else { break };
         let (start, end) = captures.get(0).map(|whole| (whole.start(), whole.end()))?;
         result.push_str(&text[copied..start]);

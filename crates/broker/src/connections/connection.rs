@@ -20,7 +20,7 @@ use crate::connections::dispatch;
 use crate::connections::peer::Peer;
 use crate::connections::request::{Fault, LaterResponse, Outcome, Response};
 use crate::controller::dead_brokers;
-use crate::limits::{REQUESTS_IN_FLIGHT_MAX, SHUTDOWN_GRACE_MS, UNSENT_BYTES_MAX};
+use crate::limits::{AUTHENTICATION_MS_MAX, REQUESTS_IN_FLIGHT_MAX, SHUTDOWN_GRACE_MS, UNSENT_BYTES_MAX};
 
 /// The idle time of connections that may be idle for ever (`connections.max.idle.ms` below 0).
 const NEVER: Duration = Duration::from_secs(60 * 60 * 24 * 365);
@@ -65,7 +65,7 @@ pub(crate) async fn serve(broker: Arc<Broker>, stream: Stream, peer: Peer, pool:
         .await
     };
     // Requests before the one that ends the connection are answered, as they are where they come one at a time.
-    if matches!(closed, Closed::Unauthenticated) {
+    if matches!(closed, Closed::Unauthenticated | Closed::Request(Fault::LoginFailed(_))) {
         // Whoever tries passwords gets few answers.
         tokio::time::sleep(connection.failed_login_delay()).await;
     }
@@ -88,8 +88,8 @@ struct Connection {
     outbound: Outbound,
     /// Requests whose answers are not yet in `outbound`, oldest first.
     unanswered: VecDeque<Answer>,
-    /// Whether the client has yet to log in; its frames are small until then.
-    awaits_login: bool,
+    /// The time by which the client has to log in; its frames are small until then. `None` once it has.
+    login_deadline: Option<Instant>,
     /// The wait that a quota has earned the client.
     muted: Option<Pin<Box<Sleep>>>,
     /// True while one of them holds later requests back.
@@ -119,15 +119,16 @@ impl Connection {
             true => broker.security.config.sasl_server_max_receive_size,
             false => config.socket_request_max_bytes,
         };
+        let login_limit = awaits_login.then(|| idle_limit.min(Duration::from_millis(AUTHENTICATION_MS_MAX)));
         Self {
             inbound: Inbound::new(pool, frame_bytes_max.max(0) as usize),
             peer: Arc::new(peer),
             stream,
             outbound: Outbound::default(),
             unanswered: VecDeque::new(),
-            idle: Box::pin(tokio::time::sleep(idle_limit)),
+            idle: Box::pin(tokio::time::sleep(login_limit.unwrap_or(idle_limit))),
             idle_limit,
-            awaits_login,
+            login_deadline: login_limit.map(|limit| Instant::now() + limit),
             muted: None,
             is_held: false,
             ready_bytes: 0,
@@ -163,7 +164,7 @@ impl Connection {
 
     fn poll_send(&mut self, cx: &mut Context<'_>) -> Result<(), Closed> {
         let unsent = self.outbound.pending_bytes();
-        if unsent > 0 {
+        if unsent > 0 || self.stream.has_unsent() {
             if let Poll::Ready(sent) = self.outbound.poll_send(&mut self.stream, cx) {
                 sent?;
             }
@@ -237,8 +238,8 @@ impl Connection {
             }
             Outcome::Silent => {}
         }
-        if self.awaits_login && !self.peer.session.awaits_login() {
-            self.awaits_login = false;
+        if self.login_deadline.is_some() && !self.peer.session.awaits_login() {
+            self.login_deadline = None;
             self.inbound.allow_frames(self.broker.config().socket_request_max_bytes.max(0) as usize);
         }
         Ok(())
@@ -289,7 +290,7 @@ impl Connection {
 
     fn poll_idle(&mut self, cx: &mut Context<'_>) -> Poll<Closed> {
         while self.idle.as_mut().poll(cx).is_ready() {
-            let deadline = self.last_active + self.idle_limit;
+            let deadline = self.login_deadline.unwrap_or(self.last_active + self.idle_limit);
             if deadline <= Instant::now() {
                 return Poll::Ready(Closed::Idle);
             }

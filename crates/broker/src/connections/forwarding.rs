@@ -144,7 +144,7 @@ impl Forwarded {
     ) -> Result<Option<Response>, Fault> {
         let envelope = self.envelope()?;
         let left = deadline.saturating_duration_since(Instant::now());
-        let called = self.broker.peers().call(&controller.host, controller.port, &envelope, left).await;
+        let called = self.broker.controllers().call(&controller.host, controller.port, &envelope, left).await;
         let answer = match called {
             Ok(answer) => answer,
             Err(error) => {

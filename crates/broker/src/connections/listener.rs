@@ -11,6 +11,7 @@ use klamm_security::Principal;
 use crate::broker::Broker;
 use crate::connections::connection;
 use crate::connections::connection_count::Refused;
+use crate::connections::handshake;
 use crate::connections::peer::{ListenerRole, Peer};
 use crate::environment::{Environment, Place};
 use crate::limits::ACCEPT_RETRY_MS;
@@ -77,14 +78,14 @@ fn hand_over(
         Ok(admitted) => admitted,
         Err(refused) => return tracing::warn!("refused a connection from {address}: {refused}"),
     };
-    let security = broker.security.listener(name).map(|security| &**security);
-    let peer = Peer {
+    let security = broker.security.listener(name);
+    let mut peer = Peer {
         connection_id,
         address,
         listener: name.clone(),
         role,
         is_enveloped: false,
-        session: Session::begin(security, Principal::anonymous()),
+        session: Session::begin(security.as_deref(), Principal::anonymous()),
         muted_until: Default::default(),
         heartbeats_of: Default::default(),
     };
@@ -93,7 +94,11 @@ fn hand_over(
         let _permit = permit;
         let sizes = broker.socket_buffers();
         match accepted.attach(sizes) {
-            Ok(stream) => connection::serve(broker, stream, peer, worker_pool()).await,
+            Ok(stream) => {
+                if let Some(stream) = handshake::secure(&broker, stream, &mut peer).await {
+                    connection::serve(broker, stream, peer, worker_pool()).await;
+                }
+            }
             Err(error) => tracing::warn!("cannot serve the connection from {address}: {error}"),
         }
     });

@@ -4,6 +4,7 @@ pub(crate) mod connection;
 pub(crate) mod connection_count;
 pub(crate) mod dispatch;
 pub(crate) mod forwarding;
+mod handshake;
 pub(crate) mod listener;
 pub(crate) mod peer;
 mod refusals;

@@ -108,7 +108,7 @@ impl Broker {
             return Ok(self.controller().decide_mut(decide).await.ok());
         }
         let left = deadline.saturating_duration_since(Instant::now());
-        let response = self.peers().call(&controller.host, controller.port, &request, left).await?;
+        let response = self.controllers().call(&controller.host, controller.port, &request, left).await?;
         Ok(Some(response).filter(|response| R::error_code(response) != ErrorCode::NOT_CONTROLLER))
     }
 }

@@ -12,7 +12,7 @@ use klamm_quorum::{VoterEndpoint, VoterSet};
 use tokio::sync::mpsc;
 
 use crate::environment::{Environment, Place};
-use crate::peers::{PeerError, Peers};
+use crate::peers::{Dialer, PeerError, Peers};
 
 /// How long a leader may hold a Fetch back that finds nothing new.
 const FETCH_WAIT_MS_MAX: i32 = 500;
@@ -30,6 +30,7 @@ pub(crate) fn bootstrap_ids(count: usize) -> Vec<i32> {
 pub(crate) struct OutboundConfig {
     pub(crate) cluster_id: String,
     pub(crate) bootstrap_servers: Vec<HostPort>,
+    pub(crate) dialer: Arc<Dialer>,
     pub(crate) request_timeout: Duration,
     /// `controller.quorum.fetch.max.bytes`.
     pub(crate) fetch_bytes_max: i32,
@@ -80,7 +81,11 @@ impl Outbound {
         endpoints: Vec<VoterEndpoint>,
         config: OutboundConfig,
     ) -> (Self, PeerAnswers) {
-        let peers = Arc::new(Peers::new(environment.clone(), format!("raft-client-{node_id}")));
+        let peers = Arc::new(Peers::new(
+            environment.clone(),
+            config.dialer.clone(),
+            format!("raft-client-{node_id}"),
+        ));
         let (answers, received) = mpsc::unbounded_channel();
         let learned = BTreeMap::new();
         (Self { environment, peers, config, endpoints, learned, answers, latest_fetch: 0 }, received)

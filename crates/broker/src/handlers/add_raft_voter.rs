@@ -75,7 +75,7 @@ async fn described(broker: &Broker, addition: &AddVoter, deadline: Instant) -> R
         client_software_version: env!("CARGO_PKG_VERSION").into(),
         ..ApiVersionsRequest::default()
     };
-    let called = broker.peers().call(&endpoint.host, endpoint.port, &request, left).await;
+    let called = broker.controllers().call(&endpoint.host, endpoint.port, &request, left).await;
     let response =
         called.map_err(|error| format!("the new voter was not asked what it supports: {error}"))?;
     let kraft_versions = kraft_versions(&response);

@@ -125,7 +125,14 @@ fn check(broker: &Broker, asked: &Asked<'_>) -> Result<(), String> {
             alter::incremental(resource, &current, &changes)
         }
     };
-    edits.map(drop).map_err(|error: AlterError| error.to_string())
+    let edits = edits.map_err(|error: AlterError| error.to_string())?;
+    if name.is_empty() {
+        return Ok(());
+    }
+    let (after, _) = layers.with_dynamic(layers.cluster(), &alter::apply(&current, &edits));
+    let names: Vec<_> = edits.iter().map(|edit| edit.name.as_str()).collect();
+    let checked = broker.security.transport.check(&after, &names, broker.environment().clock.now_ms());
+    checked.map_err(|error| error.to_string())
 }
 
 fn change<'r>(&(name, operation, value): &(&'r str, i8, Option<&'r str>)) -> Result<Change<'r>, String> {

@@ -3,9 +3,11 @@
 //! A connection that rests in the pool holds no buffer, and is looked at before it is used again: one that its peer has closed
 //! meanwhile is not taken for a dead peer.
 
+mod dialer;
 mod pool;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use dialer::Dialer;
 pub(crate) use klamm_net::peer::{PeerAddress, PeerConnection, PeerError};
-pub(crate) use pool::{Peers, dial};
+pub(crate) use pool::Peers;

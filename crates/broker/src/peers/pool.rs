@@ -1,6 +1,7 @@
 //! Connections that rest between requests.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_net::peer::{Link, PeerAddress, PeerConnection, PeerError};
@@ -8,6 +9,7 @@ use klamm_protocol::Request;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use super::Dialer;
 use crate::environment::Environment;
 use crate::limits::{
     PEER_CONNECTION_IDLE_MS_MAX, PEER_CONNECTIONS_IDLE_MAX, PEER_FRAME_BYTES_MAX, PEERS_IDLE_MAX,
@@ -17,6 +19,7 @@ use crate::worker_threads::worker_pool;
 /// The connections to other nodes that nobody uses right now.
 pub(crate) struct Peers {
     environment: Environment,
+    dialer: Arc<Dialer>,
     client_id: String,
     idle: Mutex<BTreeMap<PeerAddress, VecDeque<Idle>>>,
 }
@@ -26,22 +29,10 @@ struct Idle {
     since: Instant,
 }
 
-/// Opens a connection to another node. `client_id` is how this node names itself.
-pub(crate) async fn dial(
-    environment: &Environment,
-    host: &str,
-    port: u16,
-    client_id: &str,
-    timeout: Duration,
-) -> Result<PeerConnection, PeerError> {
-    let link = Link::dial(&*environment.network, host, port, client_id, timeout).await?;
-    Ok(PeerConnection::resume(link, worker_pool(), PEER_FRAME_BYTES_MAX))
-}
-
 impl Peers {
     /// No connections yet. `client_id` is how this node names itself.
-    pub(crate) fn new(environment: Environment, client_id: String) -> Self {
-        Self { environment, client_id, idle: Mutex::default() }
+    pub(crate) fn new(environment: Environment, dialer: Arc<Dialer>, client_id: String) -> Self {
+        Self { environment, dialer, client_id, idle: Mutex::default() }
     }
 
     /// Sends a request over a connection that rests, or over a new one, and waits up to `timeout` for the response.
@@ -56,7 +47,7 @@ impl Peers {
         let address = PeerAddress { host: host.to_owned(), port };
         let mut connection = match self.take(&address) {
             Some(link) => PeerConnection::resume(link, worker_pool(), PEER_FRAME_BYTES_MAX),
-            None => dial(&self.environment, host, port, &self.client_id, timeout).await?,
+            None => self.dialer.dial(&self.environment, host, port, &self.client_id, timeout).await?,
         };
         let left = deadline.saturating_duration_since(Instant::now());
         let response = connection.call(request, left).await;

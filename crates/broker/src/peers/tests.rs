@@ -12,7 +12,7 @@ use klamm_protocol::{ApiKey, Reader, Writer, frame, header};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::Peers;
+use super::{Dialer, Peers};
 use crate::environment::{Environment, SystemClock, SystemRandom};
 use crate::worker_threads::WorkerThreads;
 
@@ -65,7 +65,7 @@ fn a_pooled_connection_is_used_again() {
                 serve(stream).await;
             }
         });
-        let peers = Peers::new(environment, "7".to_owned());
+        let peers = Peers::new(environment, Arc::new(Dialer::new(None)), "7".to_owned());
         for _ in 0..3 {
             let patience = Duration::from_secs(10);
             let called = peers.call("127.0.0.1", port, &HeartbeatRequest::default(), patience).await;

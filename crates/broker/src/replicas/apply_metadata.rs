@@ -138,6 +138,7 @@ impl MetadataPublisher {
             Err(conflict) => tracing::warn!("ignoring the broker settings from the metadata log: {conflict}"),
         }
         self.broker.layers.store(Arc::new(layers));
+        self.broker.security.transport.settings_changed();
         offline_directories::cordon(&self.broker);
         self.broker.fetchers().spread_anew(&self.broker);
         self.broker.connections().look_again();

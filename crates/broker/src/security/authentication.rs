@@ -20,7 +20,7 @@ use crate::broker::Broker;
 use crate::connections::peer::Peer;
 use crate::connections::request::{Fault, HandlerResult, Outcome, Response};
 
-/// A client may log in again this long after the last time.
+/// The shortest time between two renewals of a session. The first renewal may come at once, as in Kafka.
 const RELOGIN_AFTER: Duration = Duration::from_secs(1);
 
 /// The session of one connection.
@@ -43,7 +43,7 @@ pub(crate) struct Client {
     pub(crate) principal: Arc<Principal>,
     /// Whether it logged in by a delegation token.
     pub(crate) by_delegation_token: bool,
-    /// How it logged in; `None` where it did not.
+    /// How it logged in, and from when it may do so again; `None` if it did not.
     login: Option<(Mechanism, Instant)>,
     expires: Option<Instant>,
 }
@@ -56,6 +56,7 @@ struct Login {
     is_raw: bool,
     /// Who the client was before, where it logs in again.
     previous: Option<Client>,
+    begun_at: Instant,
 }
 
 /// Whether a request may be handled as the session stands.
@@ -96,10 +97,10 @@ impl Session {
         Self(Mutex::new(State::Open(client)))
     }
 
-    /// Who the client is; anonymous while it logs in.
+    /// Who the client is; anonymous until its first login is complete.
     pub(crate) fn client(&self) -> Client {
         match &*self.0.lock() {
-            State::Open(client) => client.clone(),
+            State::Open(client) | State::LoggingIn(Login { previous: Some(client), .. }) => client.clone(),
             _ => Client::unauthenticated(Principal::anonymous()),
         }
     }
@@ -132,18 +133,17 @@ impl Session {
     }
 
     /// Begins a login by a mechanism that the listener has. False if the client cannot log in now.
-    pub(crate) fn choose(&self, mechanism: Mechanism, nonce: String, is_raw: bool) -> bool {
+    pub(crate) fn choose(&self, mechanism: Mechanism, server: Server, is_raw: bool) -> bool {
         let mut state = self.0.lock();
         let previous = match &*state {
             State::Closed => None,
             State::Open(client) => match client.login {
-                Some((_, at)) if at.elapsed() >= RELOGIN_AFTER => Some(client.clone()),
+                Some((_, renewable_at)) if Instant::now() >= renewable_at => Some(client.clone()),
                 _ => return false,
             },
             State::LoggingIn(_) => return false,
         };
-        let server = Server::new(mechanism, nonce);
-        *state = State::LoggingIn(Login { server, mechanism, is_raw, previous });
+        *state = State::LoggingIn(Login { server, mechanism, is_raw, previous, begun_at: Instant::now() });
         true
     }
 
@@ -156,7 +156,7 @@ impl Session {
     ) -> Option<Result<LoginStep, String>> {
         let mut state = self.0.lock();
         let State::LoggingIn(login) = &mut *state else { return None };
-        let listener = broker.security.listener(&peer.listener)?;
+        let listener = &*broker.security.listener(&peer.listener)?;
         let now_ms = broker.environment().clock.now_ms();
         let credentials = ListenerCredentials { broker, listener };
         let mechanism = login.mechanism;
@@ -170,12 +170,17 @@ impl Session {
         Some(match step {
             Ok((bytes, None)) => Ok(LoginStep { bytes, lifetime_ms: 0 }),
             Ok((bytes, Some((client, lifetime_ms)))) => {
-                tracing::debug!("{} has logged in as {} by {mechanism}", peer.address, client.principal);
+                let deed = if login.previous.is_some() { "renewed its session" } else { "logged in" };
+                tracing::debug!("{} has {deed} as {} by {mechanism}", peer.address, client.principal);
                 *state = State::Open(client);
                 Ok(LoginStep { bytes, lifetime_ms })
             }
             Err(refusal) => {
-                tracing::info!("a login from {} by {mechanism} failed: {refusal}", peer.address);
+                tracing::info!(
+                    "a login from {} by {mechanism} failed: {}",
+                    peer.address,
+                    refusal.to_string().replace(char::is_control, " ")
+                );
                 *state = State::Closed;
                 Err(refusal.message(mechanism))
             }
@@ -191,7 +196,12 @@ impl Login {
         listener: &ListenerSecurity,
         now_ms: i64,
     ) -> Result<(Client, i64), Refusal> {
-        let principal = Principal::user(&identity.user);
+        let principal = listener.logins.principal(self.mechanism, &identity.user).ok_or_else(|| {
+            Refusal::Told(format!(
+                "Authentication failed: no rule of sasl.kerberos.principal.to.local.rules maps {}",
+                identity.user
+            ))
+        })?;
         if let Some(previous) = &self.previous {
             if *previous.principal != principal {
                 return Err(Refusal::Told(format!(
@@ -204,12 +214,13 @@ impl Login {
             }
         }
         let of_credential = identity.expires_ms.map(|expires_ms| (expires_ms - now_ms).max(0));
-        let of_listener = Some(listener.config.connections_max_reauth_ms).filter(|limit| *limit > 0);
+        let of_listener = listener.logins.session_ms_max.get(&self.mechanism).copied();
+        let pause = if self.previous.is_some() { RELOGIN_AFTER } else { Duration::ZERO };
         let lifetime_ms = [of_credential, of_listener].into_iter().flatten().min();
         let client = Client {
             principal: Arc::new(principal),
             by_delegation_token: identity.by_delegation_token,
-            login: Some((self.mechanism, Instant::now())),
+            login: Some((self.mechanism, self.begun_at + pause)),
             expires: lifetime_ms.map(|limit| Instant::now() + Duration::from_millis(limit as u64)),
         };
         Ok((client, lifetime_ms.unwrap_or(0)))

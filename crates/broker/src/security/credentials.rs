@@ -9,7 +9,7 @@ use klamm_security::sasl::oauthbearer::{AcceptedToken, TokenRefusal};
 use klamm_security::sasl::scram::{Hash, ScramCredential};
 use klamm_security::sasl::{Credentials, TokenLogin};
 
-use super::listener_security::{ListenerSecurity, TokenPolicy};
+use super::listener_security::ListenerSecurity;
 use crate::broker::Broker;
 
 /// The credentials of one listener.
@@ -20,7 +20,7 @@ pub(super) struct ListenerCredentials<'b> {
 
 impl Credentials for ListenerCredentials<'_> {
     fn is_password(&self, user: &str, password: &str) -> bool {
-        let expected = self.listener.passwords.get(user);
+        let expected = self.listener.logins.passwords.get(user);
         expected.is_some_and(|expected| klamm_security::is_equal(expected.as_bytes(), password.as_bytes()))
     }
 
@@ -51,10 +51,6 @@ impl Credentials for ListenerCredentials<'_> {
     }
 
     fn bearer_token(&self, token: &str, now_ms: i64) -> Result<AcceptedToken, TokenRefusal> {
-        match &self.listener.tokens {
-            TokenPolicy::Signed(policy, keys) => policy.check(token, keys, now_ms),
-            TokenPolicy::Unsecured(policy) => policy.check(token, now_ms),
-            TokenPolicy::Nothing => Err(TokenRefusal::InvalidToken("no token is accepted here".to_owned())),
-        }
+        self.listener.logins.check_token(token, now_ms)
     }
 }

@@ -1,197 +1,181 @@
-//! What a listener demands of who connects to it: nothing, or a login by one of some mechanisms.
+//! One listener's security at one moment: its certificate, its logins, and how this node dials others on it.
 
-use std::collections::BTreeMap;
-use std::io;
-use std::path::{Path, PathBuf};
-
-use klamm_config::{Layers, Listener, SecurityConfig, SecurityProtocol};
+use klamm_config::{Layers, SecurityConfig, SecurityProtocol};
+use klamm_net::peer::LinkSecurity;
+use klamm_net::tls::TlsAcceptor;
+use klamm_net::{SecuritySettings, SettingError};
 use klamm_security::Principal;
-use klamm_security::jaas::{self, JaasError, LoginModule};
 use klamm_security::sasl::Mechanism;
-use klamm_security::sasl::oauthbearer::signed::SignedPolicy;
-use klamm_security::sasl::oauthbearer::unsecured::{InvalidOption, UnsecuredPolicy};
-use klamm_security::sasl::oauthbearer::{Jwks, JwksError};
+use klamm_security::ssl_principal::{MappingError, PrincipalRules};
 
-/// What the options of a login module begin with that name a user and its password.
-const USER_OPTION: &str = "user_";
-const UNSECURED_OPTION: &str = "unsecuredValidator";
+use super::logins::Logins;
 
-/// One listener's demands, and what it checks logins with.
+const CLIENT_AUTH: &str = "ssl.client.auth";
+const KEY_STORE: &str = "ssl.keystore.location";
+
+/// The facts about a listener that never change while the node runs.
+pub(super) struct ListenerUse {
+    pub(super) name: String,
+    pub(super) protocol: SecurityProtocol,
+    /// False for the controllers' listener on a node that is only a broker.
+    pub(super) listens: bool,
+    /// Whether this node dials others on it.
+    pub(super) dials: bool,
+    /// On a listener for nodes, the setting that names their SASL mechanism.
+    pub(super) mechanism_setting: Option<&'static str>,
+}
+
+/// One listener's certificates and credentials.
 pub(crate) struct ListenerSecurity {
     pub(crate) protocol: SecurityProtocol,
-    pub(crate) config: SecurityConfig,
-    /// The mechanisms that clients may log in by.
-    pub(crate) mechanisms: Vec<Mechanism>,
-    /// Passwords of PLAIN.
-    pub(super) passwords: BTreeMap<String, String>,
-    pub(super) tokens: TokenPolicy,
-    /// The name by which this node logs in to others of its kind.
-    own_user: Option<String>,
+    pub(crate) tls: Option<ListenerTls>,
+    pub(crate) logins: Logins,
+    pub(super) outgoing: LinkSecurity,
+    /// The principal that other nodes see when this one connects; `None` if its settings do not tell.
+    pub(super) own_principal: Option<Principal>,
 }
 
-/// How bearer tokens are checked.
-pub(super) enum TokenPolicy {
-    /// By these keys.
-    Signed(SignedPolicy, Jwks),
-    /// Not by any key: for development.
-    Unsecured(UnsecuredPolicy),
-    /// None is accepted.
-    Nothing,
+/// The server's side of TLS.
+pub(crate) struct ListenerTls {
+    pub(crate) acceptor: TlsAcceptor,
+    rules: PrincipalRules,
+    settings: SecuritySettings,
 }
 
-/// Settings by which nobody could log in, or anybody.
+/// A listener's security settings cannot be used.
 #[derive(Debug, thiserror::Error)]
-pub enum ListenerSecurityError {
-    /// None of the mechanisms exists here.
-    #[error(
-        "listener {listener}: sasl.enabled.mechanisms is {mechanisms}; Klamm has PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and OAUTHBEARER"
-    )]
-    Mechanisms {
-        /// The listener.
-        listener: String,
-        /// What is set.
-        mechanisms: String,
-    },
-    /// The login modules cannot be read.
-    #[error("listener {listener}: sasl.jaas.config of {mechanism}: {error}")]
-    Jaas {
-        /// The listener.
-        listener: String,
-        /// The mechanism.
-        mechanism: Mechanism,
-        /// What is wrong.
-        error: JaasError,
-    },
-    /// Options of unsecured tokens make no sense.
-    #[error("listener {listener}: {error}")]
-    Option {
-        /// The listener.
-        listener: String,
-        /// What is wrong.
-        error: InvalidOption,
-    },
-    /// The keys that sign tokens cannot be read.
-    #[error("listener {listener}: sasl.oauthbearer.jwks.endpoint.url {url}: {error}")]
-    Keys {
-        /// The listener.
-        listener: String,
-        /// What is set.
-        url: String,
-        /// What is wrong.
-        error: KeysError,
-    },
+#[error("listener {listener}: {error}")]
+pub struct ListenerSecurityError {
+    listener: String,
+    error: SettingError,
 }
 
-/// Why there are no keys.
-#[derive(Debug, thiserror::Error)]
-pub enum KeysError {
-    /// Only files can be read.
-    #[error("write a file:// URL")]
-    Scheme,
-    /// The file cannot be read.
-    #[error(transparent)]
-    File(#[from] io::Error),
-    /// The file holds no keys.
-    #[error(transparent)]
-    Content(#[from] JwksError),
+impl ListenerUse {
+    pub(super) fn settings(&self, layers: &Layers, mechanism: Option<&str>) -> SecuritySettings {
+        let mut settings: SecuritySettings =
+            SecurityConfig::texts(layers, &self.name, mechanism).iter().collect();
+        settings.set("security.protocol", self.protocol.name());
+        settings.set("sasl.mechanism", mechanism.unwrap_or_default());
+        // As in Kafka, a SASL_SSL listener asks for certificates only by a setting with its own name (KIP-684).
+        if self.protocol.has_sasl() {
+            let own = layers.text(&format!("listener.name.{}.{CLIENT_AUTH}", self.name.to_lowercase()));
+            settings.set(CLIENT_AUTH, own.unwrap_or("none"));
+        }
+        settings
+    }
+
+    /// Returns the settings by which this node logs in to others.
+    pub(super) fn own_settings(&self, layers: &Layers) -> SecuritySettings {
+        self.settings(layers, self.mechanism_setting.map(|name| layers.text(name).unwrap_or("GSSAPI").trim()))
+    }
+
+    pub(super) fn error(&self, error: SettingError) -> ListenerSecurityError {
+        ListenerSecurityError { listener: self.name.clone(), error }
+    }
 }
 
 impl ListenerSecurity {
-    pub(super) fn new(layers: &Layers, listener: &Listener) -> Result<Self, ListenerSecurityError> {
-        let config = SecurityConfig::for_listener(layers, &listener.name);
-        let mut security = Self {
-            protocol: listener.protocol,
-            mechanisms: Vec::new(),
-            passwords: BTreeMap::new(),
-            tokens: TokenPolicy::Nothing,
-            own_user: None,
-            config,
+    /// Reads the settings and the stores. Waits for the disk.
+    pub(super) fn new(
+        layers: &Layers,
+        listener: &ListenerUse,
+        before: Option<&Self>,
+    ) -> Result<Self, SettingError> {
+        let (protocol, own) = (listener.protocol, listener.own_settings(layers));
+        if protocol != SecurityProtocol::Plaintext {
+            klamm_login::built_in_class(&own, "principal.builder.class")?;
+        }
+        let tls = (listener.listens && protocol.has_tls())
+            .then(|| ListenerTls::new(listener.settings(layers, None)));
+        let tls = tls.transpose()?;
+        let logins = match listener.listens && protocol.has_sasl() {
+            true => Logins::new(layers, listener, before.map(|before| &before.logins))?,
+            false => Logins::default(),
         };
-        if listener.protocol.has_sasl() {
-            security.read_mechanisms(layers, &listener.name)?;
-        }
-        Ok(security)
-    }
-
-    /// Who this node is to others on this listener.
-    pub(super) fn own_principal(&self) -> Principal {
-        match &self.own_user {
-            Some(user) => Principal::user(user),
-            None => Principal::anonymous(),
-        }
-    }
-
-    fn read_mechanisms(&mut self, layers: &Layers, name: &str) -> Result<(), ListenerSecurityError> {
-        let enabled = &self.config.sasl_enabled_mechanisms;
-        self.mechanisms = enabled.iter().filter_map(|name| name.trim().parse().ok()).collect();
-        if self.mechanisms.is_empty() {
-            let (listener, mechanisms) = (name.to_owned(), enabled.join(","));
-            return Err(ListenerSecurityError::Mechanisms { listener, mechanisms });
-        }
-        for mechanism in self.mechanisms.clone() {
-            let text = SecurityConfig::jaas(layers, name, mechanism.name()).unwrap_or_default();
-            let modules = jaas::parse(text).map_err(|error| ListenerSecurityError::Jaas {
-                listener: name.to_owned(),
-                mechanism,
-                error,
-            })?;
-            let options = modules.into_iter().next().map(|module| module.options).unwrap_or_default();
-            self.read_options(name, mechanism, &LoginModule { class: String::new(), options })?;
-        }
-        Ok(())
-    }
-
-    fn read_options(
-        &mut self,
-        listener: &str,
-        mechanism: Mechanism,
-        module: &LoginModule,
-    ) -> Result<(), ListenerSecurityError> {
-        if self.own_user.is_none() {
-            self.own_user = module.options.get("username").cloned();
-        }
-        let stripped = |prefix: &str| -> BTreeMap<String, String> {
-            let options = module.options.iter();
-            let named = options.filter_map(|(name, value)| Some((name.strip_prefix(prefix)?, value)));
-            named.map(|(name, value)| (name.to_owned(), value.clone())).collect()
+        let own_principal = match &tls {
+            _ if protocol.has_sasl() => logins.own_principal(&own),
+            Some(tls) => tls.own_principal(),
+            None => Some(Principal::anonymous()),
         };
-        match mechanism {
-            Mechanism::Plain => self.passwords = stripped(USER_OPTION),
-            Mechanism::OauthBearer => {
-                self.tokens = token_policy(listener, &self.config, &stripped(UNSECURED_OPTION))?;
-            }
-            Mechanism::Scram(_) => {}
+        let outgoing = outgoing(listener, &own, &logins.mechanisms)?;
+        Ok(Self { protocol, tls, logins, outgoing, own_principal })
+    }
+
+    /// Returns whether every client has to show a certificate or log in.
+    pub(crate) fn authenticates(&self) -> bool {
+        let requires_certificate = |tls: &ListenerTls| tls.settings.get(CLIENT_AUTH) == Some("required");
+        self.protocol.has_sasl() || self.tls.as_ref().is_some_and(requires_certificate)
+    }
+
+    /// Checks that replacing `before` locks out neither clients nor other nodes.
+    pub(super) fn check_replaces(&self, before: &Self, now_ms: i64) -> Result<(), SettingError> {
+        let (Some(tls), Some(before)) = (&self.tls, &before.tls) else { return Ok(()) };
+        let (new, old) = (tls.acceptor.names(), before.acceptor.names());
+        let refuse = |reason: String| Err(SettingError::new(KEY_STORE, reason));
+        if new != old && new.expires_ms < now_ms {
+            return refuse("the new certificate has expired".to_owned());
         }
-        Ok(())
+        if new.subject != old.subject && !tls.settings.is_true("ssl.allow.dn.changes") {
+            let (new, old) = (&new.subject, &old.subject);
+            return refuse(format!(
+                "the new certificate is for {new}, not {old}; ssl.allow.dn.changes permits that"
+            ));
+        }
+        if let Some(host) = old.hosts.difference(&new.hosts).next()
+            && !tls.settings.is_true("ssl.allow.san.changes")
+        {
+            return refuse(format!(
+                "the new certificate is not valid for {host}; ssl.allow.san.changes permits that"
+            ));
+        }
+        match self.outgoing.tls {
+            Some(_) => tls.acceptor.check_accepts(&tls.settings),
+            None => Ok(()),
+        }
     }
 }
 
-fn token_policy(
-    listener: &str,
-    config: &SecurityConfig,
-    options: &BTreeMap<String, String>,
-) -> Result<TokenPolicy, ListenerSecurityError> {
-    let listener = listener.to_owned();
-    let Some(url) = &config.sasl_oauthbearer_jwks_endpoint_url else {
-        let policy = UnsecuredPolicy::from_options(options);
-        tracing::warn!("listener {listener} accepts unsecured bearer tokens, which anybody can make");
-        return policy
-            .map(TokenPolicy::Unsecured)
-            .map_err(|error| ListenerSecurityError::Option { listener, error });
-    };
-    let keys =
-        read_keys(url).map_err(|error| ListenerSecurityError::Keys { listener, url: url.clone(), error })?;
-    let policy = SignedPolicy {
-        sub_claim: config.sasl_oauthbearer_sub_claim_name.clone(),
-        scope_claim: config.sasl_oauthbearer_scope_claim_name.clone(),
-        clock_skew_seconds: config.sasl_oauthbearer_clock_skew_seconds.max(0) as u32,
-        issuer: config.sasl_oauthbearer_expected_issuer.clone(),
-        audiences: config.sasl_oauthbearer_expected_audience.clone(),
-    };
-    Ok(TokenPolicy::Signed(policy, keys))
+impl ListenerTls {
+    fn new(settings: SecuritySettings) -> Result<Self, SettingError> {
+        const RULES: &str = "ssl.principal.mapping.rules";
+        klamm_login::built_in_class(&settings, "ssl.engine.factory.class")?;
+        let rules = PrincipalRules::parse(settings.get(RULES).unwrap_or("DEFAULT"));
+        let rules = rules.map_err(|error| SettingError::new(RULES, error))?;
+        Ok(Self { acceptor: TlsAcceptor::new(&settings)?, rules, settings })
+    }
+
+    /// Returns the principal for a certificate's distinguished name.
+    pub(crate) fn principal(&self, subject: &str) -> Result<Principal, MappingError> {
+        self.rules.apply(subject).map(|name| Principal::user(&name))
+    }
+
+    fn own_principal(&self) -> Option<Principal> {
+        match self.settings.get(CLIENT_AUTH) {
+            None | Some("none") => Some(Principal::anonymous()),
+            Some(_) => self.principal(&self.acceptor.names().subject).ok(),
+        }
+    }
 }
 
-fn read_keys(url: &str) -> Result<Jwks, KeysError> {
-    let path: PathBuf = url.strip_prefix("file://").map(Path::new).ok_or(KeysError::Scheme)?.into();
-    Ok(Jwks::parse(&std::fs::read_to_string(path)?)?)
+fn outgoing(
+    listener: &ListenerUse,
+    own: &SecuritySettings,
+    enabled: &[Mechanism],
+) -> Result<LinkSecurity, SettingError> {
+    let Some(setting) = listener.mechanism_setting.filter(|_| listener.dials) else {
+        return Ok(LinkSecurity::default());
+    };
+    let chosen = own.get("sasl.mechanism").unwrap_or_default();
+    let enabled: Vec<_> = enabled.iter().map(|mechanism| mechanism.name()).collect();
+    if !enabled.is_empty() && !enabled.contains(&chosen) {
+        let enabled = enabled.join(", ");
+        return Err(SettingError::new(
+            setting,
+            format!("nodes cannot log in by {chosen}; choose from {enabled}"),
+        ));
+    }
+    klamm_login::link_security(own).map_err(|error| match error.name {
+        "sasl.mechanism" => SettingError { name: setting, ..error },
+        name => SettingError::new(name, format!("{} (for connections to other nodes)", error.reason)),
+    })
 }

@@ -3,7 +3,7 @@
 //! - [`authentication`]: the session of each connection, and logging in.
 //! - [`authorization`]: decisions, with an audit log of refusals.
 //! - [`access`]: what each API demands of whoever calls it.
-//! - [`listener_security`]: what listeners demand of who connects.
+//! - [`listener_security`]: one listener's certificates and logins; [`transport`] reloads them.
 //! - [`client_quotas`]: how much clients may use.
 //!
 //! An authorizer that is configured is in force, or the node does not start: loading the settings refuses
@@ -17,11 +17,13 @@ pub(crate) mod client_quotas;
 pub(crate) mod connection_rates;
 mod credentials;
 pub(crate) mod listener_security;
+mod logins;
 pub(crate) mod request_quota;
+mod signing_keys;
 pub(crate) mod stored_credentials;
 pub(crate) mod token_expiry;
+pub(crate) mod transport;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use arc_swap::{ArcSwap, Guard};
@@ -34,6 +36,7 @@ use self::audit::AuditLog;
 use self::client_quotas::ClientQuotas;
 use self::listener_security::{ListenerSecurity, ListenerSecurityError};
 use self::stored_credentials::StoredCredentials;
+use self::transport::Transport;
 
 /// What a broker's connections and handlers ask about security.
 pub(crate) struct Security {
@@ -41,7 +44,7 @@ pub(crate) struct Security {
     audit: AuditLog,
     pub(crate) config: SecurityConfig,
     pub(crate) quotas: ClientQuotas,
-    listeners: BTreeMap<Arc<str>, Arc<ListenerSecurity>>,
+    pub(crate) transport: Transport,
     /// `None` where everybody may do everything.
     authorizer: Option<ArcSwap<Authorizer>>,
     /// The metadata that the authorizer and the quotas were made from.
@@ -54,11 +57,6 @@ pub enum SecurityError {
     /// `super.users` holds something that is no principal.
     #[error("super.users: {0}")]
     SuperUsers(#[from] InvalidPrincipal),
-    /// Nodes cannot log in to each other yet.
-    #[error(
-        "listener {0} is for other nodes, which cannot log in yet: give brokers and controllers a PLAINTEXT listener of their own"
-    )]
-    BetweenNodes(String),
     /// A listener cannot let anybody in.
     #[error(transparent)]
     Listener(#[from] ListenerSecurityError),
@@ -68,20 +66,9 @@ impl Security {
     /// Reads the settings.
     pub(crate) fn new(layers: &Layers, node: &NodeConfig) -> Result<Self, SecurityError> {
         let config = SecurityConfig::new(layers);
-        let between_brokers =
-            node.broker_listeners.iter().filter(|listener| listener.name == node.inter_broker_listener);
-        let mut between_nodes = between_brokers.chain(&node.controller_listeners);
-        if let Some(listener) = between_nodes.find(|listener| listener.protocol.has_sasl()) {
-            return Err(SecurityError::BetweenNodes(listener.name.clone()));
-        }
-        let listeners = node.broker_listeners.iter().chain(&node.controller_listeners);
-        let listeners = listeners.map(|listener| {
-            let security = ListenerSecurity::new(layers, listener)?;
-            Ok((listener.name.as_str().into(), Arc::new(security)))
-        });
         Ok(Self {
             authorizer: authorizer(layers, &config)?.map(ArcSwap::from_pointee),
-            listeners: listeners.collect::<Result<_, ListenerSecurityError>>()?,
+            transport: Transport::new(layers, node)?,
             quotas: ClientQuotas::new(&config),
             followed: ArcSwap::default(),
             stored_credentials: StoredCredentials::default(),
@@ -91,8 +78,8 @@ impl Security {
     }
 
     /// What a listener demands.
-    pub(crate) fn listener(&self, name: &str) -> Option<&Arc<ListenerSecurity>> {
-        self.listeners.get(name)
+    pub(crate) fn listener(&self, name: &str) -> Option<Arc<ListenerSecurity>> {
+        self.transport.listener(name)
     }
 
     /// The authorizer; `None` where everybody may do everything.
@@ -103,7 +90,7 @@ impl Security {
     /// Whether this principal is who this node itself is on a listener. All nodes of a cluster belong to
     /// it, also before the first ACL exists.
     pub(crate) fn is_own_identity(&self, listener: &str, principal: &Principal) -> bool {
-        self.listener(listener).is_some_and(|security| security.own_principal() == *principal)
+        self.listener(listener).is_some_and(|security| security.own_principal.as_ref() == Some(principal))
     }
 
     /// Makes authorizer and quotas follow the metadata.

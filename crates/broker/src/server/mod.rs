@@ -37,7 +37,7 @@ use crate::environment::{Environment, ExecutorStopped, Place};
 use crate::limits::{ELECTIONS_PER_STEP_MAX, LAST_COMMIT_MS_MAX, RESIGNATION_MS_MAX};
 use crate::replicas::log_maintenance;
 use crate::security::stored_credentials::StoredCredentials;
-use crate::security::{Security, SecurityError, token_expiry};
+use crate::security::{Security, SecurityError, token_expiry, transport};
 
 use crate::metrics::{self, Metrics};
 use crate::observer::Observer;
@@ -129,6 +129,7 @@ impl From<MetadataLogError> for StartError {
 pub async fn start(loaded: Loaded, environment: Environment) -> Result<Server, StartError> {
     let Loaded { layers, node, broker: config, .. } = loaded;
     let security = Security::new(&layers, &node)?;
+    security.transport.fetch_signing_keys().await.map_err(SecurityError::from)?;
     let sockets = sockets::open(&environment, &node, &config).await?;
     let metrics_socket = sockets::open_metrics(&environment, &node, &config).await?;
     let opened = {
@@ -158,6 +159,7 @@ impl Starting {
         security.stored_credentials = StoredCredentials::new(&opened.metadata);
         let (controller, requests) = ControllerHandle::new();
         let (stopping, _) = watch::channel(false);
+        let peers = |dialer| Peers::new(environment.clone(), dialer, node.node_id.to_string());
         let broker = Arc::new(Broker {
             environment: environment.clone(),
             node_id: node.node_id,
@@ -180,7 +182,8 @@ impl Starting {
             following: tokio::sync::Mutex::default(),
             log_dirs: opened.dirs.clone(),
             controller,
-            peers: Peers::new(environment.clone(), node.node_id.to_string()),
+            peers: peers(security.transport.to_brokers.clone()),
+            controllers: peers(security.transport.to_controllers.clone()),
             moves: Default::default(),
             untold_replicas: Default::default(),
             isr_changes: Default::default(),
@@ -196,6 +199,7 @@ impl Starting {
         });
         offline_directories::cordon(&broker);
         offline_directories::watch(&broker);
+        transport::watch(&broker);
         let metrics_address = metrics_socket.as_ref().and_then(|socket| socket.local_addr().ok());
         if let Some(socket) = metrics_socket {
             let asked = broker.clone();
@@ -267,6 +271,7 @@ fn run_controller(
         outbound: OutboundConfig {
             cluster_id: broker.cluster_id().to_owned(),
             bootstrap_servers: node.bootstrap_servers.clone(),
+            dialer: broker.security.transport.to_controllers.clone(),
             request_timeout: Duration::from_millis(config.controller_quorum_request_timeout_ms.max(1) as u64),
             fetch_bytes_max: config.controller_quorum_fetch_max_bytes,
         },

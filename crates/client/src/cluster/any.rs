@@ -30,7 +30,9 @@ impl Cluster {
             match candidates.next() {
                 Some((key, name)) => attempts.push(Box::pin(self.connect(key, name))),
                 None if attempts.is_empty() => {
-                    let last = failures.last().cloned().unwrap_or(ConnectError::UnknownBroker { id: -1 });
+                    // A refused login says more than an address that is down.
+                    let last = failures.iter().max_by_key(|failure| failure.is_authentication()).cloned();
+                    let last = last.unwrap_or(ConnectError::UnknownBroker { id: -1 });
                     self.outage.note(failures);
                     return Err(last);
                 }

@@ -25,7 +25,7 @@ use self::outage::Outage;
 use crate::backoff::Backoff;
 use crate::clock::now_ms;
 use crate::config::ClientConfig;
-use crate::connection::Connection;
+use crate::connection::{Connection, SecurityCache};
 use crate::error::{BrokerName, ConnectError, RequestError};
 
 /// Which topics to ask about.
@@ -63,6 +63,7 @@ struct Slot {
 pub(crate) struct Cluster {
     config: ClientConfig,
     network: Arc<dyn Network>,
+    security: SecurityCache,
     /// Ordered, so that connections also end in the same order in every run of a simulation.
     slots: Mutex<BTreeMap<NodeKey, Arc<tokio::sync::Mutex<Slot>>>>,
     metadata: ArcSwap<Metadata>,
@@ -80,6 +81,7 @@ impl Cluster {
         Arc::new(Self {
             config,
             network,
+            security: SecurityCache::default(),
             slots: Mutex::default(),
             metadata: ArcSwap::default(),
             refreshing: tokio::sync::Mutex::default(),
@@ -176,7 +178,7 @@ impl Cluster {
             return Ok(connection.clone());
         }
         tokio::time::sleep_until(slot.not_before).await;
-        match Connection::open(&*self.network, name, &self.config).await {
+        match Connection::open(&*self.network, name, &self.config, &self.security).await {
             Ok(connection) => {
                 slot.backoff.reset();
                 slot.connection = Some(connection.clone());

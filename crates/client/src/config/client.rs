@@ -1,6 +1,8 @@
 //! What every client has: where the cluster is, and how patient to be with it.
 
-use super::{ConfigError, Setting, WITHOUT_EFFECT, parse, set_in};
+use klamm_net::SecuritySettings;
+
+use super::{ConfigError, Setting, WITHOUT_EFFECT, parse, security, set_in};
 
 /// Settings common to producer, consumer and admin client.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -32,6 +34,8 @@ pub struct ClientConfig {
     /// How long every address may refuse connections before a client that has never reached its cluster gives up; `None`
     /// for as long as it waits for answers. Kafka has no setting for it.
     pub refusal_timeout_ms: Option<u64>,
+    /// `security.protocol`, `ssl.*` and `sasl.*`.
+    pub security: SecuritySettings,
 }
 
 impl Default for ClientConfig {
@@ -50,6 +54,7 @@ impl Default for ClientConfig {
             connection_setup_timeout_ms: 10_000,
             connections_max_idle_ms: 540_000,
             refusal_timeout_ms: None,
+            security: SecuritySettings::default(),
         }
     }
 }
@@ -138,7 +143,6 @@ pub(super) const fn settings<C: HasClient>() -> &'static [Setting<C>] {
             name: "connections.max.idle.ms",
             set: |c, v| parse::number(v, 0..).map(|v| c.client_mut().connections_max_idle_ms = v),
         },
-        Setting { name: "security.protocol", set: |_, v| parse::one_of(v, &[("PLAINTEXT", ())]) },
     ]
 }
 
@@ -181,11 +185,16 @@ impl AdminConfig {
 
     /// Sets one setting by Kafka's name for it.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), ConfigError> {
-        set_in(self, &[settings(), ADMIN_SETTINGS], name, value)
+        set_in(self, &[settings(), security::settings(), ADMIN_SETTINGS], name, value)
     }
 
     /// The names of all settings.
     pub fn names() -> Vec<&'static str> {
-        settings::<Self>().iter().chain(ADMIN_SETTINGS).map(|row| row.name).collect()
+        settings::<Self>()
+            .iter()
+            .chain(security::settings())
+            .chain(ADMIN_SETTINGS)
+            .map(|row| row.name)
+            .collect()
     }
 }

@@ -1,7 +1,7 @@
 //! The consumer's settings.
 
 use super::client::{self, HasClient};
-use super::{ClientConfig, ConfigError, Setting, parse, set_in};
+use super::{ClientConfig, ConfigError, Setting, parse, security, set_in};
 use crate::consumer::group::assignor::Assignor;
 
 /// `auto.offset.reset`: where to start without a committed offset, or when it no longer exists.
@@ -235,12 +235,12 @@ impl ConsumerConfig {
 
     /// Sets one setting by Kafka's name for it.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), ConfigError> {
-        set_in(self, &[SETTINGS, client::settings()], name, value)
+        set_in(self, &[SETTINGS, client::settings(), security::settings()], name, value)
     }
 
     /// The names of all settings.
     pub fn names() -> Vec<&'static str> {
-        let common = client::settings::<Self>().iter().map(|row| row.name);
+        let common = client::settings::<Self>().iter().chain(security::settings()).map(|row| row.name);
         SETTINGS.iter().map(|row| row.name).chain(common).collect()
     }
 

@@ -3,7 +3,7 @@
 use klamm_records::{Codec, Compression};
 
 use super::client::{self, HasClient};
-use super::{ClientConfig, ConfigError, Setting, parse, set_in};
+use super::{ClientConfig, ConfigError, Setting, parse, security, set_in};
 
 /// `acks`: when a produce request counts as done.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -198,12 +198,12 @@ impl ProducerConfig {
 
     /// Sets one setting by Kafka's name for it.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), ConfigError> {
-        set_in(self, &[SETTINGS, client::settings()], name, value)
+        set_in(self, &[SETTINGS, client::settings(), security::settings()], name, value)
     }
 
     /// The names of all settings.
     pub fn names() -> Vec<&'static str> {
-        let common = client::settings::<Self>().iter().map(|row| row.name);
+        let common = client::settings::<Self>().iter().chain(security::settings()).map(|row| row.name);
         SETTINGS.iter().map(|row| row.name).chain(common).collect()
     }
 

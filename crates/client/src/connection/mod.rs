@@ -6,6 +6,7 @@
 //! - Every request gets an answer or an error; none waits for ever.
 
 mod frames;
+mod security;
 mod task;
 
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use klamm_protocol::{ApiKey, IntoStatic, Request, Writer, frame};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
+pub(crate) use self::security::SecurityCache;
 use self::task::Outgoing;
 use crate::config::ClientConfig;
 use crate::error::{BrokerName, ConnectError, RequestError};
@@ -73,18 +75,24 @@ pub(crate) struct Response {
 }
 
 impl Connection {
-    /// Dials the broker and agrees with it on versions.
+    /// Dials the broker, agrees with it on versions, and logs in.
     pub(crate) async fn open(
         network: &dyn Network,
         broker: BrokerName,
         config: &ClientConfig,
+        security: &SecurityCache,
     ) -> Result<Self, ConnectError> {
         let timeout = Duration::from_millis(config.connection_setup_timeout_ms);
-        let dialled = Link::dial(network, &broker.host, broker.port, &config.client_id, timeout).await;
-        let (stream, versions) = dialled.map_err(|error| not_opened(&broker, error))?.into_parts();
+        let security = security.get(&config.security).await;
+        let security =
+            security.map_err(|error| ConnectError::authentication(broker.clone(), error.to_string()))?;
+        let dialled =
+            Link::dial(network, &broker.host, broker.port, &config.client_id, &security, timeout).await;
+        let link = dialled.map_err(|error| not_opened(&broker, error))?;
+        let versions = link.versions().clone();
         let (requests, receiver) = mpsc::channel(QUEUE_MAX);
         let idle_max = Duration::from_millis(config.connections_max_idle_ms);
-        let task = tokio::spawn(task::run(stream, receiver, idle_max)).abort_handle();
+        let task = tokio::spawn(task::run(link, receiver, idle_max, timeout)).abort_handle();
         let task = Arc::new(TaskGuard(task));
         let inner = Inner {
             broker,
@@ -244,6 +252,10 @@ fn not_opened(broker: &BrokerName, error: PeerError) -> ConnectError {
     match error {
         PeerError::Refused { source, .. } | PeerError::Unreachable { source, .. } => {
             ConnectError::Dial { broker, source: Arc::new(source) }
+        }
+        PeerError::Authentication { reason, .. } => ConnectError::authentication(broker, reason),
+        PeerError::NoCredentials { reason, .. } => {
+            ConnectError::Dial { broker, source: Arc::new(std::io::Error::other(reason)) }
         }
         PeerError::Disconnected { .. } => ConnectError::Closed { broker },
         PeerError::TimedOut { after_ms, .. } => ConnectError::TimedOut { broker, after_ms },

@@ -3,13 +3,15 @@
 //! Kafka answers the requests of a connection in the order in which they came, so the requests on their way are
 //! a queue and a response belongs to its front. A response out of that order means that one side has lost count,
 //! and the connection ends. Whoever still waits then is told so by its sender being dropped.
+//!
+//! When the SASL session is due for renewal, the next request waits until those in flight are answered and the login is done.
 
 use std::collections::VecDeque;
 use std::io;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use klamm_net::Stream;
+use klamm_net::peer::Link;
 use tokio::sync::{mpsc, oneshot};
 
 use super::frames::FrameReader;
@@ -34,11 +36,20 @@ struct InFlight {
     reply: oneshot::Sender<Vec<u8>>,
 }
 
+/// Why the task stops polling its connection.
+enum Pause {
+    /// Nobody can queue another request.
+    Unused,
+    LoginDue,
+}
+
 struct Task {
-    stream: Stream,
+    link: Link,
     requests: mpsc::Receiver<Outgoing>,
     writing: Option<Outgoing>,
     written: usize,
+    /// Whether `writing` waits for a new login.
+    awaits_login: bool,
     next_correlation_id: i32,
     in_flight: VecDeque<InFlight>,
     reader: FrameReader,
@@ -46,12 +57,18 @@ struct Task {
 }
 
 /// Serves a connection until it stays unused for too long or fails. Whoever holds its handles aborts it.
-pub(super) async fn run(stream: Stream, requests: mpsc::Receiver<Outgoing>, idle_max: Duration) {
+pub(super) async fn run(
+    link: Link,
+    requests: mpsc::Receiver<Outgoing>,
+    idle_max: Duration,
+    login_timeout: Duration,
+) {
     let mut task = Task {
-        stream,
+        link,
         requests,
         writing: None,
         written: 0,
+        awaits_login: false,
         next_correlation_id: 0,
         in_flight: VecDeque::new(),
         reader: FrameReader::default(),
@@ -61,7 +78,11 @@ pub(super) async fn run(stream: Stream, requests: mpsc::Receiver<Outgoing>, idle
         task.busy = false;
         let ended = tokio::time::timeout(idle_max, std::future::poll_fn(|cx| task.poll(cx))).await;
         match ended {
-            Ok(Ok(())) => return,
+            Ok(Ok(Pause::Unused)) => return,
+            Ok(Ok(Pause::LoginDue)) => match task.link.log_in(login_timeout).await {
+                Ok(()) => task.awaits_login = false,
+                Err(error) => return tracing::warn!("the SASL session was not renewed: {error}"),
+            },
             Ok(Err(error)) => {
                 tracing::debug!(%error, "connection lost");
                 return;
@@ -73,7 +94,7 @@ pub(super) async fn run(stream: Stream, requests: mpsc::Receiver<Outgoing>, idle
 }
 
 impl Task {
-    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Pause>> {
         if let Poll::Ready(ended) = self.poll_write(cx) {
             return Poll::Ready(ended);
         }
@@ -81,7 +102,7 @@ impl Task {
     }
 
     /// Writes what is queued. Ends when nobody can queue more.
-    fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Pause>> {
         loop {
             if self.writing.is_none() {
                 if self.in_flight.len() >= IN_FLIGHT_MAX {
@@ -89,17 +110,27 @@ impl Task {
                 }
                 match ready!(self.requests.poll_recv(cx)) {
                     Some(request) => self.begin(request),
-                    None => return Poll::Ready(Ok(())),
+                    None => return Poll::Ready(Ok(Pause::Unused)),
                 }
+            }
+            if self.awaits_login {
+                return if self.in_flight.is_empty() {
+                    Poll::Ready(Ok(Pause::LoginDue))
+                } else {
+                    Poll::Pending
+                };
             }
             if let Some(request) = &self.writing {
                 let more = !self.requests.is_empty();
-                let rest = &request.frame[self.written..];
-                self.written += ready!(self.stream.poll_write(cx, rest, more))?;
-                if self.written == request.frame.len() {
-                    self.finish_writing();
-                    ready!(self.stream.poll_flush(cx))?;
+                let stream = self.link.stream();
+                while self.written < request.frame.len() {
+                    self.written += ready!(stream.poll_write(cx, &request.frame[self.written..], more))?;
                 }
+                // Reading goes on with a flush that is pending. A request without a response counts as sent only after it.
+                if stream.poll_flush(cx)?.is_pending() && !request.expects_response {
+                    return Poll::Pending;
+                }
+                self.finish_writing();
             }
         }
     }
@@ -109,6 +140,7 @@ impl Task {
         self.next_correlation_id = id.wrapping_add(1) & i32::MAX;
         request.frame[CORRELATION_ID_AT..CORRELATION_ID_AT + 4].copy_from_slice(&id.to_be_bytes());
         (self.writing, self.written, self.busy) = (Some(request), 0, true);
+        self.awaits_login = self.link.is_login_due();
     }
 
     fn finish_writing(&mut self) {
@@ -123,18 +155,18 @@ impl Task {
         }
     }
 
-    fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Pause>> {
         loop {
-            let count = ready!(self.stream.poll_read(cx, self.reader.spare()))?;
+            let count = ready!(self.link.stream().poll_read(cx, self.reader.spare()))?;
             if count == 0 {
                 return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()));
             }
             self.reader.filled(count);
-            let was_full = self.in_flight.len() >= IN_FLIGHT_MAX;
+            let was_held = self.in_flight.len() >= IN_FLIGHT_MAX || self.awaits_login;
             while let Some(frame) = self.reader.next_frame().map_err(io::Error::other)? {
                 self.answer(frame)?;
             }
-            if was_full && let Poll::Ready(ended) = self.poll_write(cx) {
+            if was_held && let Poll::Ready(ended) = self.poll_write(cx) {
                 return Poll::Ready(ended);
             }
         }

@@ -43,6 +43,12 @@ fn pass_over(name: &str, place: &str) -> Result<(), Failure> {
     if names.contains(&name) || is_without_effect(name) {
         return Ok(());
     }
+    // Settings of TLS and SASL differ in few letters, and a file may hold those of brokers or of librdkafka.
+    if name.starts_with("ssl.") || name.starts_with("sasl.") || name.starts_with("security.inter.") {
+        let hint = spelling::nearest(name, names, 2).map(|nearest| format!("; did you mean {nearest}?"));
+        tracing::warn!("{place}: {name} has no effect{}", hint.unwrap_or_default());
+        return Ok(());
+    }
     let far = 2.max(name.len() / 5);
     if let Some(nearest) = spelling::nearest(name, names, far) {
         return Err(Failure::new(format!("{place}: there is no setting {name}; did you mean {nearest}?")));
@@ -53,7 +59,7 @@ fn pass_over(name: &str, place: &str) -> Result<(), Failure> {
 
 /// Whether Kafka's own clients have the setting, and these none of it.
 fn is_without_effect(name: &str) -> bool {
-    let groups = ["config.providers", "sasl.", "security.", "ssl.", "transaction"];
+    let groups = ["config.providers", "transaction"];
     groups.iter().any(|prefix| name.starts_with(prefix))
         || ClientConfig::names_without_effect().contains(&name)
 }

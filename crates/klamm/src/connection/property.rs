@@ -50,6 +50,9 @@ impl Display for Property {
     /// As the user wrote it, or nearly so.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { name, value, origin } = self;
+        // The name may be misspelt, so all of these count as secret.
+        let is_secret = ["ssl", "sasl", "jaas", "password", "secret"].iter().any(|word| name.contains(word));
+        let value = if is_secret { "[hidden]" } else { value };
         match origin {
             Origin::Default => write!(f, "{name}={value}"),
             Origin::Environment(variable) => write!(f, "{variable}={value}"),
@@ -96,6 +99,10 @@ mod tests {
                 "B=h:x: `h:x` is not host:port",
             ),
             (Property::new("akcs", "1", Origin::Property), "--property akcs=1: unknown setting"),
+            (
+                Property::new("sasl.pasword", "x", Origin::Property),
+                "--property sasl.pasword=[hidden]: unknown",
+            ),
         ];
         for (property, expected) in table {
             let error = ProducerConfig::default().set(&property.name, &property.value).unwrap_err();

@@ -6,6 +6,7 @@ mod groups;
 mod released;
 mod streams;
 mod transactions;
+mod transport;
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;

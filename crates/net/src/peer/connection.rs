@@ -60,9 +60,10 @@ impl PeerConnection {
         request: &R,
         timeout: Duration,
     ) -> Result<Answer<'_>, PeerError> {
-        let newest = self.link.versions.newest(R::KEY);
-        let version =
-            newest.ok_or_else(|| PeerError::Unsupported { peer: self.link.peer.clone(), api: R::KEY })?;
+        let version = self.link.version_of(R::KEY)?;
+        if self.link.is_login_due() {
+            self.link.log_in(timeout).await?;
+        }
         let range = self.exchange(request, version, timeout).await?;
         Ok(Answer { version, frame: self.inbound.frame(range), peer: &self.link.peer })
     }
@@ -88,10 +89,7 @@ impl PeerConnection {
                 return Err(PeerError::Disconnected { peer: self.link.peer.clone(), source });
             }
             Ok(Err(Broken::Frame(error))) => return Err(self.link.unreadable(R::KEY, error.into())),
-            Err(_) => {
-                let after_ms = timeout.as_millis() as u64;
-                return Err(PeerError::TimedOut { peer: self.link.peer.clone(), after_ms });
-            }
+            Err(_) => return Err(PeerError::timed_out(&self.link.peer, timeout)),
         };
         self.link.check_answer(R::KEY, self.inbound.frame(range.clone()), correlation_id)?;
         Ok(range)

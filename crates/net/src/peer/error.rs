@@ -2,8 +2,11 @@
 
 use std::fmt;
 use std::io;
+use std::time::Duration;
 
 use klamm_protocol::{ApiKey, DecodeError, EncodeError};
+
+use crate::tls::TlsFailure;
 
 /// Where another node is reached.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -48,6 +51,22 @@ pub enum PeerError {
         /// Why.
         source: io::Error,
     },
+    /// One side refused the other's certificate or login.
+    #[error("authentication with {peer} failed: {reason}")]
+    Authentication {
+        /// The node.
+        peer: PeerAddress,
+        /// The side that refused, and why.
+        reason: String,
+    },
+    /// The token or ticket for the login cannot be fetched at the moment.
+    #[error("cannot log in to {peer}: {reason}")]
+    NoCredentials {
+        /// The node.
+        peer: PeerAddress,
+        /// Why.
+        reason: String,
+    },
     /// No answer in time. The request may have been carried out.
     #[error("{peer} did not answer within {after_ms} ms")]
     TimedOut {
@@ -84,6 +103,20 @@ pub enum PeerError {
         /// What is wrong with it.
         reason: Unreadable,
     },
+}
+
+impl PeerError {
+    pub(super) fn timed_out(peer: &PeerAddress, timeout: Duration) -> Self {
+        Self::TimedOut { peer: peer.clone(), after_ms: timeout.as_millis() as u64 }
+    }
+
+    /// Returns the error for a stream that failed while it was set up.
+    pub(super) fn broken(peer: &PeerAddress, source: io::Error) -> Self {
+        match TlsFailure::within(&source) {
+            Some(failure) => Self::Authentication { peer: peer.clone(), reason: failure.to_string() },
+            None => Self::Disconnected { peer: peer.clone(), source },
+        }
+    }
 }
 
 /// What can be wrong with an answer.

@@ -1,4 +1,4 @@
-//! A connection between two requests, and how it is set up: dialled, versions agreed on.
+//! A connection between two requests, and how it is set up: dialled, encrypted, versions agreed on, logged in.
 
 use std::future::poll_fn;
 use std::io;
@@ -7,13 +7,17 @@ use std::task::{Context, Waker};
 use std::time::Duration;
 
 use klamm_protocol::{ApiKey, Decode, IntoStatic, Reader, Request, Writer, frame, header};
+use tokio::time::Instant;
 
 use super::error::{PeerAddress, PeerError, Unreadable};
+use super::login::{Authenticator, LinkSecurity};
 use super::versions::{self, Versions};
 use crate::{FrameError, Network, Outbound, Stream};
 
 /// The largest answer while a connection is set up. Those to ApiVersions have some hundred bytes for each request.
 const SETUP_FRAME_BYTES_MAX: usize = 1024 * 1024;
+/// The first bytes of the alert with which a TLS listener answers plaintext.
+const TLS_ALERT: [u8; 2] = [0x15, 3];
 
 /// A connection that rests between two requests. Any thread can take it up.
 pub struct Link {
@@ -22,37 +26,52 @@ pub struct Link {
     client_id: Arc<str>,
     pub(super) versions: Versions,
     next_correlation_id: i32,
+    pub(super) sasl: Option<Arc<dyn Authenticator>>,
+    pub(super) login_due: Option<Instant>,
 }
 
 impl Link {
-    /// Opens a connection and agrees on versions, all within `timeout`. `client_id` is how this side names itself.
+    /// Opens a connection, secures it and agrees on versions, all within `timeout`. `client_id` is how this side names itself.
     ///
     /// # Errors
-    /// When the node cannot be reached, or does not speak the protocol.
+    /// When the node cannot be reached, does not speak the protocol, or authentication fails.
     pub async fn dial(
         network: &dyn Network,
         host: &str,
         port: u16,
         client_id: &str,
+        security: &LinkSecurity,
         timeout: Duration,
     ) -> Result<Self, PeerError> {
         let peer = PeerAddress { host: host.to_owned(), port };
         let opening = async {
             let dialled = network.dial(host, port).await;
-            let stream = dialled.map_err(|source| not_dialled(peer.clone(), source))?;
+            let mut stream = dialled.map_err(|source| not_dialled(peer.clone(), source))?;
+            if let Some(tls) = &security.tls {
+                let secured = Box::pin(tls.connect(stream, host)).await;
+                stream = secured.map_err(|source| PeerError::broken(&peer, source))?;
+            }
             let versions = Versions::only_negotiation();
-            let (peer, client_id) = (peer.clone(), client_id.into());
-            let mut link = Self { stream, peer, client_id, versions, next_correlation_id: 0 };
+            let (peer, client_id, sasl) = (peer.clone(), client_id.into(), security.sasl.clone());
+            let mut link =
+                Self { stream, peer, client_id, versions, next_correlation_id: 0, sasl, login_due: None };
             link.versions = versions::negotiate(&mut link).await?;
+            link.log_in(timeout).await?;
             Ok(link)
         };
-        let late = || PeerError::TimedOut { peer: peer.clone(), after_ms: timeout.as_millis() as u64 };
-        tokio::time::timeout(timeout, opening).await.unwrap_or_else(|_| Err(late()))
+        tokio::time::timeout(timeout, opening)
+            .await
+            .unwrap_or_else(|_| Err(PeerError::timed_out(&peer, timeout)))
     }
 
-    /// Takes the connection apart, for a caller that has many requests on their way at once.
-    pub fn into_parts(self) -> (Stream, Versions) {
-        (self.stream, self.versions)
+    /// Returns the stream, for a caller that has many requests in flight at once.
+    pub fn stream(&mut self) -> &mut Stream {
+        &mut self.stream
+    }
+
+    /// Returns the versions that both sides speak.
+    pub fn versions(&self) -> &Versions {
+        &self.versions
     }
 
     /// True if the node has closed the connection, or has sent bytes that no request asked for.
@@ -84,6 +103,14 @@ impl Link {
         }
     }
 
+    pub(super) fn version_of(&self, api: ApiKey) -> Result<i16, PeerError> {
+        self.versions.newest(api).ok_or_else(|| PeerError::Unsupported { peer: self.peer.clone(), api })
+    }
+
+    pub(super) fn refused(&self, reason: String) -> PeerError {
+        PeerError::Authentication { peer: self.peer.clone(), reason }
+    }
+
     pub(super) fn unreadable(&self, api: ApiKey, reason: Unreadable) -> PeerError {
         PeerError::Unreadable { peer: self.peer.clone(), api, reason }
     }
@@ -99,7 +126,11 @@ impl Link {
         let mut outbound = Outbound::default();
         outbound.push_bytes(writer.as_bytes());
         let sent = poll_fn(|cx| outbound.poll_send(&mut self.stream, cx)).await;
-        sent.map_err(|source| PeerError::Disconnected { peer: self.peer.clone(), source })?;
+        if let Err(source) = sent {
+            // A server that refused the certificate has said why before it closed the connection.
+            self.read(1).await?;
+            return Err(PeerError::broken(&self.peer, source));
+        }
         let frame = self.read_frame(R::KEY).await?;
         self.check_answer(R::KEY, &frame, id)?;
         let decoded = decode::<R>(&frame, version).or_else(|error| decode::<R>(&frame, 0).map_err(|_| error));
@@ -108,6 +139,11 @@ impl Link {
 
     async fn read_frame(&mut self, api: ApiKey) -> Result<Vec<u8>, PeerError> {
         let prefix = self.read(4).await?;
+        if prefix.starts_with(&TLS_ALERT) {
+            return Err(
+                self.refused("the server speaks TLS; set security.protocol to SSL or SASL_SSL".to_owned())
+            );
+        }
         let size = prefix.first_chunk().map_or(-1, |prefix| i32::from_be_bytes(*prefix));
         let size =
             usize::try_from(size).map_err(|_| self.unreadable(api, FrameError::NegativeSize(size).into()))?;
@@ -126,7 +162,7 @@ impl Link {
             let ended = || io::ErrorKind::UnexpectedEof.into();
             filled += read
                 .and_then(|count| if count == 0 { Err(ended()) } else { Ok(count) })
-                .map_err(|source| PeerError::Disconnected { peer: self.peer.clone(), source })?;
+                .map_err(|source| PeerError::broken(&self.peer, source))?;
         }
         Ok(bytes)
     }

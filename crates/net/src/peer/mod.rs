@@ -1,7 +1,7 @@
-//! Outgoing connections to Kafka nodes: dialling, agreeing on versions, one request at a time.
+//! Outgoing connections to Kafka nodes: dialling, TLS, agreeing on versions, logging in, one request at a time.
 //!
 //! [`Link::dial`] gives a connection that is ready for use. Brokers call each other over it one request at a time
-//! ([`PeerConnection`]); a client that has many requests on their way at once takes it apart ([`Link::into_parts`]).
+//! ([`PeerConnection`]); a client that has many requests on their way at once uses [`Link::stream`].
 //!
 //! Invariants:
 //! - A connection carries one request at a time. After an error it is of no more use: a late answer could be taken for
@@ -11,6 +11,7 @@
 mod connection;
 mod error;
 mod link;
+mod login;
 #[cfg(test)]
 mod tests;
 mod versions;
@@ -18,4 +19,5 @@ mod versions;
 pub use connection::{Answer, PeerConnection};
 pub use error::{PeerAddress, PeerError, Unreadable};
 pub use link::{Link, decode};
+pub use login::{Authenticator, Begun, Exchange, LinkSecurity, LoginError};
 pub use versions::{Features, Versions, api_versions_request};

@@ -82,7 +82,7 @@ fn encoded(api: ApiKey, version: i16, id: i32, response: &impl Encode) -> Vec<u8
 }
 
 async fn dial(port: u16, timeout: Duration) -> Result<PeerConnection, PeerError> {
-    let link = Link::dial(&TcpNetwork, "127.0.0.1", port, "7", timeout).await?;
+    let link = Link::dial(&TcpNetwork, "127.0.0.1", port, "7", &LinkSecurity::default(), timeout).await?;
     Ok(PeerConnection::resume(link, BufferPool::new(1 << 20), 1 << 20))
 }
 

@@ -14,12 +14,14 @@ pub enum Mechanism {
     Scram(Hash),
     /// A token of an identity provider.
     OauthBearer,
+    /// A Kerberos ticket.
+    Gssapi,
 }
 
 impl Mechanism {
     /// Every mechanism.
     pub const ALL: &[Self] =
-        &[Self::Plain, Self::Scram(Hash::Sha256), Self::Scram(Hash::Sha512), Self::OauthBearer];
+        &[Self::Plain, Self::Scram(Hash::Sha256), Self::Scram(Hash::Sha512), Self::OauthBearer, Self::Gssapi];
 
     /// The name on the wire and in settings.
     pub const fn name(self) -> &'static str {
@@ -27,6 +29,7 @@ impl Mechanism {
             Self::Plain => "PLAIN",
             Self::Scram(hash) => hash.mechanism_name(),
             Self::OauthBearer => "OAUTHBEARER",
+            Self::Gssapi => "GSSAPI",
         }
     }
 }

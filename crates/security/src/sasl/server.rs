@@ -63,6 +63,9 @@ pub enum Refusal {
     /// The client is told no more than that its credentials are invalid; the text is for the log.
     #[error("{0}")]
     Untold(&'static str),
+    /// The same with a text that is not a constant.
+    #[error("{0}")]
+    Logged(String),
 }
 
 impl Refusal {
@@ -70,11 +73,17 @@ impl Refusal {
     pub fn message(&self, mechanism: Mechanism) -> String {
         match self {
             Self::Told(message) => message.clone(),
-            Self::Untold(_) => format!(
+            Self::Untold(_) | Self::Logged(_) => format!(
                 "Authentication failed during authentication due to invalid credentials with SASL mechanism {mechanism}"
             ),
         }
     }
+}
+
+/// The server of a login by GSSAPI. It needs the system's Kerberos library, so the caller supplies it.
+pub trait Acceptor: std::fmt::Debug + Send {
+    /// Takes the client's next message.
+    fn respond(&mut self, message: &[u8]) -> Result<Step, Refusal>;
 }
 
 /// The server of one login.
@@ -86,6 +95,8 @@ pub enum Server {
     Scram(scram::Server),
     /// OAUTHBEARER.
     OauthBearer(oauthbearer::Server),
+    /// GSSAPI. Without an acceptor every client is refused.
+    Gssapi(Option<Box<dyn Acceptor>>),
 }
 
 impl Server {
@@ -95,6 +106,7 @@ impl Server {
             Mechanism::Plain => Self::Plain,
             Mechanism::Scram(hash) => Self::Scram(scram::Server::new(hash, nonce)),
             Mechanism::OauthBearer => Self::OauthBearer(oauthbearer::Server::default()),
+            Mechanism::Gssapi => Self::Gssapi(None),
         }
     }
 
@@ -109,6 +121,9 @@ impl Server {
             Self::Plain => plain::respond(message, credentials),
             Self::Scram(server) => server.respond(message, credentials),
             Self::OauthBearer(server) => server.respond(message, credentials, now_ms),
+            Self::Gssapi(acceptor) => {
+                acceptor.as_mut().ok_or(Refusal::Untold("there is no keytab"))?.respond(message)
+            }
         }
     }
 }

@@ -15,7 +15,7 @@ use super::answers::{self, Followed};
 use super::fetchers::{Change, Slot, key_of};
 use crate::broker::Broker;
 use crate::limits::REPLICA_RETRY_MS_MIN;
-use crate::peers::{self, PeerConnection, PeerError};
+use crate::peers::{PeerConnection, PeerError};
 
 /// A fetcher at work.
 struct Task {
@@ -175,8 +175,8 @@ impl Task {
         let endpoint = leader.and_then(|broker| broker.endpoint(self.broker.fetchers().listener()));
         let endpoint = endpoint.ok_or(FetcherError::NoEndpoint(leader_id))?;
         let client_id = format!("broker-{}-fetcher", self.broker.node_id());
-        let environment = self.broker.environment();
-        Ok(peers::dial(environment, &endpoint.host, endpoint.port, &client_id, timeout).await?)
+        let (environment, dialer) = (self.broker.environment(), &self.broker.security.transport.to_brokers);
+        Ok(dialer.dial(environment, &endpoint.host, endpoint.port, &client_id, timeout).await?)
     }
 }
 

@@ -27,6 +27,9 @@ pub enum TokenRefusal {
     /// It is malformed, expired or signed by somebody else.
     #[error("{0}")]
     InvalidToken(String),
+    /// Its key is not in the key set, which may be out of date.
+    #[error("the key that signed the token is not in the key set")]
+    UnknownKey,
     /// It lacks one of these scopes.
     #[error("the token lacks one of the required scopes {0:?}")]
     InsufficientScope(Vec<String>),
@@ -40,7 +43,7 @@ impl TokenRefusal {
     /// The answer that the client gets.
     pub fn to_json(&self) -> String {
         match self {
-            Self::InvalidToken(_) => r#"{"status":"invalid_token"}"#.to_owned(),
+            Self::InvalidToken(_) | Self::UnknownKey => r#"{"status":"invalid_token"}"#.to_owned(),
             Self::InsufficientScope(scope) => {
                 format!(r#"{{"status":"insufficient_scope", "scope":"[{}]"}}"#, scope.join(", "))
             }
@@ -120,6 +123,11 @@ impl Claims {
         let texts = list.iter().filter_map(Value::as_str).map(str::trim);
         Ok(texts.filter(|text| !text.is_empty()).map(str::to_owned).collect())
     }
+}
+
+/// Returns when a token says that it expires, without checking it; `None` if it is no JSON Web Token.
+pub fn expiry_ms(token: &str) -> Option<i64> {
+    Token::parse(token).ok()?.claims.seconds("exp").ok()?.map(to_ms)
 }
 
 /// Seconds as milliseconds, rounded.

@@ -98,7 +98,9 @@ impl Key {
         }
         match &self.material {
             Material::Rsa { modulus, exponent } => rsa(algorithm).is_some_and(|parameters| {
-                let key = RsaPublicKeyComponents { n: modulus, e: exponent };
+                // Providers written in Java often keep the sign byte, which ring refuses.
+                let modulus = modulus.strip_prefix(&[0]).unwrap_or(modulus);
+                let key = RsaPublicKeyComponents { n: modulus, e: exponent.as_slice() };
                 key.verify(parameters, signed, signature).is_ok()
             }),
             Material::Curve(name, key) => {

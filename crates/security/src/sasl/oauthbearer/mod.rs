@@ -9,7 +9,7 @@ mod message;
 pub mod signed;
 pub mod unsecured;
 
-pub use claims::{AcceptedToken, TokenRefusal};
+pub use claims::{AcceptedToken, TokenRefusal, expiry_ms};
 pub use jwks::{Jwks, JwksError};
 pub(super) use message::first_message;
 pub use message::{Client, Server};

@@ -37,7 +37,7 @@ impl SignedPolicy {
         match keys.verify(token.algorithm(), key_id, token.signed.as_bytes(), &token.signature) {
             Some(true) => {}
             Some(false) => return Err(TokenRefusal::invalid("the signature is wrong")),
-            None => return Err(TokenRefusal::invalid("the key that signed the token is not in the key set")),
+            None => return Err(TokenRefusal::UnknownKey),
         }
         self.check_origin(&token.claims)?;
         let claims = &token.claims;

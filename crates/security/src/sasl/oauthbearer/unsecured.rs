@@ -2,6 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use serde_json::{Map, Value};
 use thiserror::Error;
 
 use super::claims::{AcceptedToken, Token, TokenRefusal, to_ms};
@@ -80,6 +83,52 @@ impl UnsecuredPolicy {
             return Err(TokenRefusal::invalid("the token ends before it was issued"));
         }
         Ok(())
+    }
+}
+
+/// Makes unsecured tokens from the options of the login module whose names begin with `unsecuredLogin`.
+#[derive(Clone, Debug)]
+pub struct UnsecuredLogin {
+    claims: Map<String, Value>,
+    lifetime_seconds: f64,
+}
+
+/// An option of an unsecured login that has to be a number.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[error("unsecuredLogin{0} of the login module is not a number")]
+pub struct NotANumber(String);
+
+impl UnsecuredLogin {
+    /// Reads the options, named without their common beginning.
+    pub fn from_options(options: &BTreeMap<String, String>) -> Result<Self, NotANumber> {
+        let mut login = Self { claims: Map::new(), lifetime_seconds: 3600.0 };
+        for (name, text) in options {
+            let number = || text.parse::<f64>().map_err(|_| NotANumber(name.clone()));
+            if name == "LifetimeSeconds" {
+                login.lifetime_seconds = number()?;
+            }
+            let (claim, value): (_, Value) = match name.split_once("Claim_") {
+                Some(("String", claim)) => (claim, text.as_str().into()),
+                Some(("Number", claim)) => (claim, number()?.into()),
+                // A list's first character is its separator.
+                Some(("List", claim)) => (claim, text.split(|c| text.starts_with(c)).skip(1).collect()),
+                _ => continue,
+            };
+            login.claims.insert(claim.to_owned(), value);
+        }
+        Ok(login)
+    }
+
+    /// Returns a token that is issued now.
+    pub fn token(&self, now_ms: i64) -> String {
+        let mut claims = Value::Object(self.claims.clone());
+        claims["iat"] = (now_ms / 1000).into();
+        claims["exp"] = (now_ms as f64 / 1000.0 + self.lifetime_seconds).into();
+        format!(
+            "{}.{}.",
+            URL_SAFE_NO_PAD.encode(r#"{"alg":"none"}"#),
+            URL_SAFE_NO_PAD.encode(claims.to_string())
+        )
     }
 }
 

@@ -1,0 +1,34 @@
+//! The TLS handshake of an accepted connection. It runs on the connection's worker, so a slow client never holds up the listener.
+
+use std::time::Duration;
+
+use klamm_net::Stream;
+use klamm_net::tls::TlsFailure;
+
+use crate::broker::Broker;
+use crate::connections::peer::Peer;
+use crate::limits::AUTHENTICATION_MS_MAX;
+use crate::security::authentication::Session;
+
+/// Returns the stream to serve, and gives the peer the principal of its certificate. `None` if the client is refused or gone.
+pub(super) async fn secure(broker: &Broker, stream: Stream, peer: &mut Peer) -> Option<Stream> {
+    let security = broker.security.listener(&peer.listener)?;
+    let Some(tls) = &security.tls else { return Some(stream) };
+    let idle_ms = u64::try_from(broker.config().connections_max_idle_ms).unwrap_or(u64::MAX);
+    let limit = Duration::from_millis(AUTHENTICATION_MS_MAX.min(idle_ms));
+    let accepted = tokio::time::timeout(limit, Box::pin(tls.acceptor.accept(stream))).await;
+    let address = peer.address;
+    let (stream, subject) = (accepted.unwrap_or_else(|late| Err(late.into())))
+        .inspect_err(|error| match TlsFailure::within(error) {
+            Some(failure) => tracing::info!("the TLS handshake with {address} failed: {failure}"),
+            None => tracing::debug!("the TLS handshake with {address} was not finished: {error}"),
+        })
+        .ok()?;
+    if let Some(subject) = subject.filter(|_| !security.protocol.has_sasl()) {
+        let principal = tls.principal(&subject);
+        let principal =
+            principal.inspect_err(|error| tracing::warn!("refused a connection from {address}: {error}"));
+        peer.session = Session::begin(Some(&security), principal.ok()?);
+    }
+    Some(stream)
+}

@@ -1,0 +1,193 @@
+//! The SASL mechanisms of one listener, and the settings that their logins are checked with.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use klamm_config::{Layers, SecurityConfig};
+use klamm_login::kerberos::{self, Service};
+use klamm_login::{JAAS, built_in_class, login_module};
+use klamm_net::{SecuritySettings, SettingError};
+use klamm_security::Principal;
+use klamm_security::kerberos_principal::KerberosRules;
+use klamm_security::sasl::oauthbearer::signed::SignedPolicy;
+use klamm_security::sasl::oauthbearer::unsecured::UnsecuredPolicy;
+use klamm_security::sasl::oauthbearer::{AcceptedToken, TokenRefusal};
+use klamm_security::sasl::{Mechanism, Server};
+
+use super::listener_security::ListenerUse;
+use super::signing_keys::{JWKS_URL, SigningKeys};
+
+const ENABLED: &str = "sasl.enabled.mechanisms";
+const HANDLER: &str = "sasl.server.callback.handler.class";
+
+/// The default has no mechanism.
+#[derive(Default)]
+pub(crate) struct Logins {
+    pub(crate) mechanisms: Vec<Mechanism>,
+    /// Passwords of PLAIN.
+    pub(super) passwords: BTreeMap<String, String>,
+    /// `connections.max.reauth.ms` of the mechanisms that have it set.
+    pub(super) session_ms_max: BTreeMap<Mechanism, i64>,
+    tokens: Option<TokenPolicy>,
+    kerberos: Option<(Box<dyn Service>, KerberosRules)>,
+}
+
+enum TokenPolicy {
+    Signed(SignedPolicy, Arc<SigningKeys>),
+    /// For development.
+    Unsecured(UnsecuredPolicy),
+}
+
+impl Logins {
+    /// Reads the settings. A reload passes the logins `before` it, whose signing keys are kept.
+    pub(super) fn new(
+        layers: &Layers,
+        listener: &ListenerUse,
+        before: Option<&Self>,
+    ) -> Result<Self, SettingError> {
+        let config = SecurityConfig::for_listener(layers, &listener.name);
+        let mut logins = Self { mechanisms: enabled(&config)?, ..Self::default() };
+        for mechanism in logins.mechanisms.clone() {
+            let settings = listener.settings(layers, Some(mechanism.name()));
+            built_in_class(&settings, HANDLER)?;
+            let limit_ms = settings.number("connections.max.reauth.ms", 0)?;
+            logins.session_ms_max.extend((limit_ms > 0).then_some((mechanism, limit_ms)));
+            match mechanism {
+                Mechanism::Plain => logins.passwords = login_module(&settings)?.options_under("user_"),
+                Mechanism::OauthBearer => logins.tokens = Some(token_policy(&config, &settings, before)?),
+                Mechanism::Gssapi => logins.kerberos = Some(kerberos_service(&settings)?),
+                Mechanism::Scram(_) => {}
+            }
+        }
+        if let (Some(TokenPolicy::Unsecured(_)), None) = (&logins.tokens, before) {
+            tracing::warn!(
+                "listener {} accepts unsecured bearer tokens, which anybody can make",
+                listener.name
+            );
+        }
+        Ok(logins)
+    }
+
+    /// Returns the server for one login.
+    pub(crate) fn server(&self, mechanism: Mechanism, nonce: String) -> Server {
+        match mechanism {
+            Mechanism::Gssapi => Server::Gssapi(self.kerberos.as_ref().map(|(service, _)| service.accept())),
+            _ => Server::new(mechanism, nonce),
+        }
+    }
+
+    /// Returns the principal of an authenticated user; `None` for a Kerberos principal that no rule maps.
+    pub(super) fn principal(&self, mechanism: Mechanism, user: &str) -> Option<Principal> {
+        match (mechanism, &self.kerberos) {
+            (Mechanism::Gssapi, Some((_, rules))) => rules.apply(user).map(|user| Principal::user(&user)),
+            _ => Some(Principal::user(user)),
+        }
+    }
+
+    /// Returns the principal that a login with this node's settings gets. Only the identity provider knows it for a signed token.
+    pub(super) fn own_principal(&self, own: &SecuritySettings) -> Option<Principal> {
+        let mechanism = own.get("sasl.mechanism")?.parse().ok()?;
+        let option = match mechanism {
+            Mechanism::Plain | Mechanism::Scram(_) => "username",
+            Mechanism::Gssapi => "principal",
+            Mechanism::OauthBearer if self.signing_keys().is_some() => return None,
+            Mechanism::OauthBearer => "unsecuredLoginStringClaim_sub",
+        };
+        self.principal(mechanism, login_module(own).ok()?.option(option)?)
+    }
+
+    pub(super) fn signing_keys(&self) -> Option<&Arc<SigningKeys>> {
+        match &self.tokens {
+            Some(TokenPolicy::Signed(_, keys)) => Some(keys),
+            _ => None,
+        }
+    }
+
+    pub(super) fn check_token(&self, token: &str, now_ms: i64) -> Result<AcceptedToken, TokenRefusal> {
+        let checked = match &self.tokens {
+            Some(TokenPolicy::Signed(policy, keys)) => keys.check(policy, token, now_ms),
+            Some(TokenPolicy::Unsecured(policy)) => policy.check(token, now_ms),
+            None => Err(TokenRefusal::InvalidToken("no token is accepted here".to_owned())),
+        };
+        // The client learns no more than `invalid_token`.
+        checked.inspect_err(|refusal| tracing::info!("a bearer token was refused: {refusal}"))
+    }
+}
+
+fn enabled(config: &SecurityConfig) -> Result<Vec<Mechanism>, SettingError> {
+    let known: Vec<_> = Mechanism::ALL.iter().map(|mechanism| mechanism.name()).collect();
+    let unknown =
+        |name: &str| SettingError::new(ENABLED, format!("'{name}' is not one of {}", known.join(", ")));
+    if config.sasl_enabled_mechanisms.is_empty() {
+        return Err(unknown(""));
+    }
+    config
+        .sasl_enabled_mechanisms
+        .iter()
+        .map(|name| name.trim().parse().map_err(|()| unknown(name)))
+        .collect()
+}
+
+fn kerberos_service(settings: &SecuritySettings) -> Result<(Box<dyn Service>, KerberosRules), SettingError> {
+    const RULES: &str = "sasl.kerberos.principal.to.local.rules";
+    let service = kerberos::service(&login_module(settings)?)?;
+    let rules = if settings.get(RULES).is_some() { settings.list(RULES) } else { vec!["DEFAULT"] };
+    let rules = KerberosRules::parse(&rules, service.default_realm())
+        .map_err(|error| SettingError::new(RULES, error))?;
+    Ok((service, rules))
+}
+
+fn token_policy(
+    config: &SecurityConfig,
+    settings: &SecuritySettings,
+    before: Option<&Logins>,
+) -> Result<TokenPolicy, SettingError> {
+    built_in_class(settings, "sasl.oauthbearer.jwt.validator.class")?;
+    let keys = match before {
+        None => SigningKeys::new(settings)?.map(Arc::new),
+        Some(before) if before.tokens.is_some() => before.signing_keys().cloned(),
+        Some(_) => {
+            return Err(SettingError::new(ENABLED, "add OAUTHBEARER in the node's file, and restart it"));
+        }
+    };
+    if let Some(keys) = keys {
+        return Ok(TokenPolicy::Signed(signed_policy(config, settings)?, keys));
+    }
+    // A forgotten URL must not turn into a listener that accepts everybody.
+    let module = login_module(settings)?;
+    let asks_for_unsecured = match built_in_class(settings, HANDLER)? {
+        Some(class) => class == "OAuthBearerUnsecuredValidatorCallbackHandler",
+        None => module.class == "OAuthBearerLoginModule" && config.sasl_oauthbearer_expected_issuer.is_none(),
+    };
+    if !asks_for_unsecured {
+        return Err(SettingError::new(JWKS_URL, "OAUTHBEARER needs it to check the signatures of tokens"));
+    }
+    let policy = UnsecuredPolicy::from_options(&module.options_under("unsecuredValidator"));
+    policy.map(TokenPolicy::Unsecured).map_err(|error| SettingError::new(JAAS, error))
+}
+
+fn signed_policy(config: &SecurityConfig, settings: &SecuritySettings) -> Result<SignedPolicy, SettingError> {
+    let policy = SignedPolicy {
+        sub_claim: config.sasl_oauthbearer_sub_claim_name.clone(),
+        scope_claim: config.sasl_oauthbearer_scope_claim_name.clone(),
+        clock_skew_seconds: config.sasl_oauthbearer_clock_skew_seconds.max(0) as u32,
+        issuer: config.sasl_oauthbearer_expected_issuer.clone().filter(|issuer| !issuer.is_empty()),
+        audiences: config.sasl_oauthbearer_expected_audience.clone(),
+    };
+    let require = |is_set: bool, name, waiver| match is_set || settings.is_true(waiver) {
+        true => Ok(()),
+        false => Err(SettingError::new(name, format!("set it, or set {waiver}=true to accept any"))),
+    };
+    require(
+        policy.issuer.is_some(),
+        "sasl.oauthbearer.expected.issuer",
+        "sasl.oauthbearer.allow.unverified.issuer",
+    )?;
+    let has_audience = !policy.audiences.is_empty();
+    require(
+        has_audience,
+        "sasl.oauthbearer.expected.audience",
+        "sasl.oauthbearer.allow.unverified.audience",
+    )?;
+    Ok(policy)
+}

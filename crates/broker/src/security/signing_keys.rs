@@ -1,0 +1,87 @@
+//! The keys that an identity provider signs tokens with (JWKS).
+//!
+//! They are fetched before the node starts, then periodically, and early when a token names an unknown key. A login never waits for
+//! the provider, and a failed fetch keeps the keys from before.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use klamm_login::Endpoint;
+use klamm_net::peer::LoginError;
+use klamm_net::{SecuritySettings, SettingError};
+use klamm_security::sasl::oauthbearer::signed::SignedPolicy;
+use klamm_security::sasl::oauthbearer::{AcceptedToken, Jwks, TokenRefusal};
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::limits::{JWKS_FETCH_INTERVAL_MS_MIN, STORE_CHECK_MS};
+
+pub(super) const JWKS_URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
+
+pub(super) struct SigningKeys {
+    endpoint: Endpoint,
+    keys: ArcSwap<Jwks>,
+    outdated: Notify,
+    refresh: Duration,
+    backoff: Duration,
+    /// How long one fetch is retried.
+    patience: Duration,
+}
+
+impl SigningKeys {
+    /// Returns an empty set; `None` if the settings name no URL.
+    pub(super) fn new(settings: &SecuritySettings) -> Result<Option<Self>, SettingError> {
+        let Some(endpoint) = Endpoint::new(settings, JWKS_URL)? else { return Ok(None) };
+        let duration =
+            |name, default| settings.number(name, default).map(|ms: u64| Duration::from_millis(ms.max(1)));
+        let refresh_ms = if endpoint.is_file() { STORE_CHECK_MS } else { 3_600_000 };
+        Ok(Some(Self {
+            endpoint,
+            keys: ArcSwap::default(),
+            outdated: Notify::new(),
+            refresh: duration("sasl.oauthbearer.jwks.endpoint.refresh.ms", refresh_ms)?,
+            backoff: duration("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms", 100)?,
+            patience: duration("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms", 10_000)?,
+        }))
+    }
+
+    pub(super) fn check(
+        &self,
+        policy: &SignedPolicy,
+        token: &str,
+        now_ms: i64,
+    ) -> Result<AcceptedToken, TokenRefusal> {
+        let checked = policy.check(token, &self.keys.load(), now_ms);
+        if checked == Err(TokenRefusal::UnknownKey) {
+            self.outdated.notify_one();
+        }
+        checked
+    }
+
+    pub(super) async fn fetch(&self) -> Result<(), SettingError> {
+        let (start, mut pause) = (Instant::now(), self.backoff);
+        let text = loop {
+            match self.endpoint.get().await {
+                Err(LoginError::Unavailable(_)) if start.elapsed() + pause < self.patience => {
+                    sleep(pause).await
+                }
+                fetched => break fetched.map_err(|error| SettingError::new(JWKS_URL, error))?,
+            }
+            pause *= 2;
+        };
+        self.keys.store(Arc::new(Jwks::parse(&text).map_err(|error| SettingError::new(JWKS_URL, error))?));
+        Ok(())
+    }
+
+    /// Never returns.
+    pub(super) async fn keep_current(self: Arc<Self>) {
+        loop {
+            let _ = timeout(self.refresh, self.outdated.notified()).await;
+            if let Err(error) = self.fetch().await {
+                tracing::warn!("{error}; keeping the keys that were fetched before");
+            }
+            sleep(Duration::from_millis(JWKS_FETCH_INTERVAL_MS_MIN)).await;
+        }
+    }
+}

@@ -1,0 +1,42 @@
+//! The certificates and credentials of a client's connections.
+//!
+//! They are loaded for the first connection, and again once a store's file has changed, so a long-lived client picks up a renewed
+//! certificate.
+
+use klamm_net::peer::LinkSecurity;
+use klamm_net::tls::StoreDigest;
+use klamm_net::{SecuritySettings, SettingError};
+use tokio::sync::Mutex;
+
+type Loaded = (StoreDigest, LinkSecurity);
+
+#[derive(Default)]
+pub(crate) struct SecurityCache(Mutex<Option<Loaded>>);
+
+impl SecurityCache {
+    /// Returns how to secure a new connection.
+    pub(super) async fn get(&self, settings: &SecuritySettings) -> Result<LinkSecurity, SettingError> {
+        const PROTOCOL: &str = "security.protocol";
+        if settings.get(PROTOCOL).is_none_or(|protocol| protocol.eq_ignore_ascii_case("PLAINTEXT")) {
+            return Ok(LinkSecurity::default());
+        }
+        let mut cached = self.0.lock().await;
+        let (settings, before) = (settings.clone(), cached.clone());
+        let loaded = tokio::task::spawn_blocking(move || load(&settings, before)).await;
+        let (_, security) = cached.insert(loaded.map_err(|error| SettingError::new(PROTOCOL, error))??);
+        Ok(security.clone())
+    }
+}
+
+fn load(settings: &SecuritySettings, before: Option<Loaded>) -> Result<Loaded, SettingError> {
+    let digest = StoreDigest::read(settings);
+    let security = match before {
+        None => klamm_login::link_security(settings)?,
+        Some((known, security)) if known == digest => security,
+        Some((_, security)) => klamm_login::link_security(settings).unwrap_or_else(|error| {
+            tracing::warn!("{error}; keeping the certificates that were loaded before");
+            security
+        }),
+    };
+    Ok((digest, security))
+}

@@ -1,0 +1,8 @@
+//! TLS and SASL through the binary: its broker, its commands and its certificates.
+
+mod hostile;
+mod nodes;
+mod oauth;
+mod sasl;
+mod site;
+mod tls;

@@ -1,0 +1,102 @@
+//! The parts of SASL that touch the outside world, for brokers and clients alike.
+//!
+//! `klamm-security` has the exchanges, and `klamm-net` carries their messages. This crate joins the two: [`link_security`] turns
+//! Kafka's client settings into credentials, fetching tokens from an [`Endpoint`] and tickets through [`kerberos`].
+
+mod endpoint;
+pub mod kerberos;
+mod password;
+mod token;
+
+use std::sync::Arc;
+
+use klamm_net::peer::{Authenticator, Begun, Exchange, LinkSecurity, LoginError};
+use klamm_net::tls::TlsConnector;
+use klamm_net::{SecuritySettings, SettingError};
+use klamm_security::jaas::{self, LoginModule};
+use klamm_security::sasl::{Client, Login, Mechanism};
+
+pub use self::endpoint::Endpoint;
+
+/// The setting that holds the login module.
+pub const JAAS: &str = "sasl.jaas.config";
+
+/// Reads `security.protocol` and the `ssl.*` and `sasl.*` settings that it calls for. Waits for the disk.
+///
+/// # Errors
+/// When a setting or a store cannot be used.
+pub fn link_security(settings: &SecuritySettings) -> Result<LinkSecurity, SettingError> {
+    const NAME: &str = "security.protocol";
+    let (has_tls, has_sasl) = match settings.get(NAME).unwrap_or("PLAINTEXT").to_ascii_uppercase().as_str() {
+        "PLAINTEXT" => (false, false),
+        "SSL" => (true, false),
+        "SASL_PLAINTEXT" => (false, true),
+        "SASL_SSL" => (true, true),
+        _ => return Err(SettingError::new(NAME, "write PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL")),
+    };
+    Ok(LinkSecurity {
+        tls: has_tls.then(|| TlsConnector::new(settings)).transpose()?,
+        sasl: has_sasl.then(|| authenticator(settings)).transpose()?,
+    })
+}
+
+/// Returns the one login module of `sasl.jaas.config`, or a module without options if the setting is unset.
+///
+/// # Errors
+/// When the text is not one module.
+pub fn login_module(settings: &SecuritySettings) -> Result<LoginModule, SettingError> {
+    let modules = jaas::parse(settings.get(JAAS).unwrap_or_default());
+    let mut modules = modules.map_err(|error| SettingError::new(JAAS, error))?;
+    if modules.len() > 1 {
+        return Err(SettingError::new(JAAS, "write exactly one login module"));
+    }
+    Ok(modules.pop().unwrap_or_default())
+}
+
+/// Returns the simple name of the class in a setting.
+///
+/// # Errors
+/// When the class is a plugin. Ignoring it could let in clients that it would refuse.
+pub fn built_in_class<'s>(
+    settings: &'s SecuritySettings,
+    name: &'static str,
+) -> Result<Option<&'s str>, SettingError> {
+    match settings.get(name) {
+        None => Ok(None),
+        Some(class) if class.starts_with("org.apache.kafka.common.security.") => Ok(class.rsplit('.').next()),
+        Some(class) => Err(SettingError::new(
+            name,
+            format!("Klamm cannot load the Java plugin {class}; remove the setting"),
+        )),
+    }
+}
+
+fn authenticator(settings: &SecuritySettings) -> Result<Arc<dyn Authenticator>, SettingError> {
+    const NAME: &str = "sasl.mechanism";
+    let name = settings.get(NAME).or(settings.get("sasl.mechanisms")).unwrap_or("GSSAPI");
+    let mechanism = name.to_ascii_uppercase().parse().map_err(|()| {
+        let known: Vec<_> = Mechanism::ALL.iter().map(|mechanism| mechanism.name()).collect();
+        SettingError::new(NAME, format!("{name} is not one of {}", known.join(", ")))
+    })?;
+    built_in_class(settings, "sasl.login.callback.handler.class")?;
+    let module = login_module(settings)?;
+    Ok(match mechanism {
+        Mechanism::Plain => Arc::new(password::Password::new(None, settings, &module)?),
+        Mechanism::Scram(hash) => Arc::new(password::Password::new(Some(hash), settings, &module)?),
+        Mechanism::OauthBearer => Arc::new(token::Tokens::new(settings, &module)?),
+        Mechanism::Gssapi => kerberos::initiator(settings, &module)?,
+    })
+}
+
+fn begin(login: &Login, nonce: &str) -> Begun {
+    let (client, first) = login.start(nonce);
+    (Box::new(Running(client)), first)
+}
+
+struct Running(Client);
+
+impl Exchange for Running {
+    fn respond(&mut self, challenge: &[u8]) -> Result<Option<Vec<u8>>, LoginError> {
+        self.0.respond(challenge).map_err(|error| LoginError::Refused(error.to_string()))
+    }
+}

@@ -1,0 +1,47 @@
+//! PLAIN and SCRAM: a user and a password from the login module, or from librdkafka's `sasl.username` and `sasl.password`.
+
+use klamm_net::peer::{Authenticator, Begun, LoginError};
+use klamm_net::{BoxFuture, SecuritySettings, SettingError};
+use klamm_security::jaas::LoginModule;
+use klamm_security::sasl::Login;
+use klamm_security::sasl::scram::Hash;
+use ring::rand::{SystemRandom, generate};
+
+use crate::JAAS;
+
+pub(crate) struct Password(Login);
+
+impl Password {
+    /// Without a hash the mechanism is PLAIN.
+    pub(crate) fn new(
+        hash: Option<Hash>,
+        settings: &SecuritySettings,
+        module: &LoginModule,
+    ) -> Result<Self, SettingError> {
+        let required = |option: &str| {
+            let value = module.option(option).or(settings.get(&format!("sasl.{option}"))).map(str::to_owned);
+            value.ok_or_else(|| SettingError::new(JAAS, format!("the login module needs {option}=\"...\"")))
+        };
+        let (user, password) = (required("username")?, required("password")?);
+        let is_token = module.option("tokenauth").is_some_and(|value| value.eq_ignore_ascii_case("true"));
+        Ok(Self(match hash {
+            Some(hash) => Login::Scram { hash, user, password, is_token },
+            None => Login::Plain { user, password },
+        }))
+    }
+}
+
+impl Authenticator for Password {
+    fn mechanism(&self) -> &'static str {
+        self.0.mechanism().name()
+    }
+
+    fn begin<'a>(&'a self, _host: &'a str) -> BoxFuture<'a, Result<Begun, LoginError>> {
+        Box::pin(async {
+            let random = generate::<[u8; 16]>(&SystemRandom::new());
+            let random =
+                random.map_err(|_| LoginError::Unavailable("the system gave no random bytes".to_owned()))?;
+            Ok(crate::begin(&self.0, &format!("{:032x}", u128::from_ne_bytes(random.expose()))))
+        })
+    }
+}

@@ -1,0 +1,147 @@
+//! OAUTHBEARER: tokens by the client credentials grant, from a file, or unsecured for development.
+//!
+//! All connections of a client share one token. A login fetches the next one once most of its life has passed; while the identity
+//! provider is down, the old one is used until it expires.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use klamm_net::peer::{Authenticator, Begun, LoginError};
+use klamm_net::{BoxFuture, SecuritySettings, SettingError};
+use klamm_security::jaas::LoginModule;
+use klamm_security::sasl::oauthbearer::unsecured::UnsecuredLogin;
+use klamm_security::sasl::{Login, Mechanism, oauthbearer};
+use serde_json::Value;
+use tokio::sync::Mutex;
+
+use crate::JAAS;
+use crate::endpoint::{Endpoint, Form};
+
+const URL: &str = "sasl.oauthbearer.token.endpoint.url";
+/// The pause between attempts to replace a token that is still valid.
+const RETRY_MS: i64 = 10_000;
+
+pub(crate) struct Tokens {
+    source: Source,
+    extensions: Vec<(String, String)>,
+}
+
+enum Source {
+    Grant(Box<Grant>),
+    /// Read for each login, since another program renews it.
+    File(Endpoint),
+    Unsecured(UnsecuredLogin),
+}
+
+struct Grant {
+    endpoint: Endpoint,
+    form: Form,
+    refresh_factor: f64,
+    current: Mutex<Token>,
+}
+
+#[derive(Default)]
+struct Token {
+    text: String,
+    refresh_ms: i64,
+    expires_ms: i64,
+}
+
+impl Tokens {
+    pub(crate) fn new(settings: &SecuritySettings, module: &LoginModule) -> Result<Self, SettingError> {
+        let unsecured = module.options_under("unsecuredLogin");
+        let source = match Endpoint::new(settings, URL)? {
+            Some(endpoint) if endpoint.is_file() => Source::File(endpoint),
+            Some(endpoint) => Source::Grant(Box::new(Grant {
+                endpoint,
+                form: grant_form(settings, module)?,
+                refresh_factor: settings.number("sasl.login.refresh.window.factor", 0.8_f64)?.clamp(0.5, 1.0),
+                current: Mutex::default(),
+            })),
+            None if unsecured.is_empty() => {
+                return Err(SettingError::new(URL, "OAUTHBEARER needs it to fetch tokens"));
+            }
+            None => Source::Unsecured(
+                UnsecuredLogin::from_options(&unsecured).map_err(|error| SettingError::new(JAAS, error))?,
+            ),
+        };
+        let extensions =
+            ["extension_", "unsecuredLoginExtension_"].map(|prefix| module.options_under(prefix));
+        Ok(Self { source, extensions: extensions.into_iter().flatten().collect() })
+    }
+}
+
+impl Authenticator for Tokens {
+    fn mechanism(&self) -> &'static str {
+        Mechanism::OauthBearer.name()
+    }
+
+    fn begin<'a>(&'a self, _host: &'a str) -> BoxFuture<'a, Result<Begun, LoginError>> {
+        Box::pin(async {
+            let token = match &self.source {
+                Source::Grant(grant) => grant.token().await?,
+                Source::File(endpoint) => endpoint.get().await?,
+                Source::Unsecured(login) => login.token(now_ms()),
+            };
+            Ok(crate::begin(&Login::OauthBearer { token, extensions: self.extensions.clone() }, ""))
+        })
+    }
+}
+
+impl Grant {
+    async fn token(&self) -> Result<String, LoginError> {
+        let mut current = self.current.lock().await;
+        if now_ms() >= current.refresh_ms {
+            // Set first, so that it also holds if the caller gives up on a provider that hangs.
+            current.refresh_ms = current.expires_ms.min(now_ms() + RETRY_MS);
+            match self.fetch().await {
+                Ok(token) => *current = token,
+                Err(error) if now_ms() < current.expires_ms => {
+                    tracing::warn!("{error}; keeping the present token")
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(current.text.clone())
+    }
+
+    async fn fetch(&self) -> Result<Token, LoginError> {
+        let asked_ms = now_ms();
+        let answer: Value =
+            serde_json::from_str(&self.endpoint.fetch(Some(&self.form)).await?).unwrap_or_default();
+        let text = answer["access_token"].as_str().or(answer["id_token"].as_str());
+        let text =
+            text.ok_or_else(|| LoginError::Refused(format!("{URL} answered without an access_token")))?;
+        let stated_ms = answer["expires_in"].as_i64().unwrap_or(0).saturating_mul(1000);
+        let expires_ms = oauthbearer::expiry_ms(text).unwrap_or(asked_ms.saturating_add(stated_ms));
+        let refresh_ms = asked_ms as f64 + (expires_ms as f64 - asked_ms as f64) * self.refresh_factor;
+        Ok(Token { text: text.to_owned(), refresh_ms: refresh_ms as i64, expires_ms })
+    }
+}
+
+fn grant_form(settings: &SecuritySettings, module: &LoginModule) -> Result<Form, SettingError> {
+    let credential = |name, option| {
+        let value = settings.get(name).or(module.option(option));
+        let value = value.ok_or_else(|| SettingError::new(name, "the client credentials grant needs it"))?;
+        Ok::<String, SettingError>(match settings.is_true("sasl.oauthbearer.header.urlencode") {
+            true => form_urlencoded::byte_serialize(value.as_bytes()).collect(),
+            false => value.to_owned(),
+        })
+    };
+    let id = credential("sasl.oauthbearer.client.credentials.client.id", "clientId")?;
+    let secret = credential("sasl.oauthbearer.client.credentials.client.secret", "clientSecret")?;
+    let mut body = form_urlencoded::Serializer::new(String::new());
+    body.append_pair("grant_type", "client_credentials");
+    body.extend_pairs(
+        settings.get("sasl.oauthbearer.scope").or(module.option("scope")).map(|scope| ("scope", scope)),
+    );
+    Ok(Form {
+        authorization: format!("Basic {}", STANDARD.encode(format!("{id}:{secret}"))),
+        body: body.finish(),
+    })
+}
+
+fn now_ms() -> i64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64
+}

@@ -1,0 +1,99 @@
+//! The server's side of TLS.
+
+use std::io;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+use rustls::server::NoServerSessionStorage;
+use rustls::{ClientConnection, Connection, ServerConfig, ServerConnection};
+
+use super::store::Identity;
+use super::trust::{ClientVerifier, Trust};
+use super::{CertificateNames, TlsConnector, TlsFailure, TlsStream, suites};
+use crate::{SecuritySettings, SettingError, Stream};
+
+/// Secures accepted connections.
+#[derive(Clone)]
+pub struct TlsAcceptor {
+    config: Arc<ServerConfig>,
+    names: CertificateNames,
+}
+
+impl TlsAcceptor {
+    /// Reads the key store, and the trust store if `ssl.client.auth` asks for certificates. Waits for the disk.
+    ///
+    /// # Errors
+    /// When a setting or a store cannot be used.
+    pub fn new(settings: &SecuritySettings) -> Result<Self, SettingError> {
+        let identity = Identity::load(settings)?.ok_or_else(|| {
+            let reason = "a TLS listener needs a key store; `klamm cert dev` makes one for trying it out";
+            SettingError::new("ssl.keystore.location", reason)
+        })?;
+        let builder = suites::choose(settings, ServerConfig::builder_with_provider)?;
+        let verifier =
+            |is_required| Trust::load(settings).map(|trust| ClientVerifier::new(trust, is_required));
+        let builder = match settings.get("ssl.client.auth").unwrap_or("none") {
+            "none" => builder.with_no_client_auth(),
+            "requested" => builder.with_client_cert_verifier(Arc::new(verifier(false)?)),
+            "required" => builder.with_client_cert_verifier(Arc::new(verifier(true)?)),
+            _ => return Err(SettingError::new("ssl.client.auth", "write required, requested or none")),
+        };
+        let mut config = builder.with_cert_resolver(identity.resolver);
+        config.session_storage = Arc::new(NoServerSessionStorage {});
+        config.send_tls13_tickets = 0;
+        config.ignore_client_order = true;
+        Ok(Self { config: Arc::new(config), names: identity.names })
+    }
+
+    /// Returns the names in the server's own certificate.
+    pub fn names(&self) -> &CertificateNames {
+        &self.names
+    }
+
+    /// Returns the configuration, for servers of other protocols.
+    pub fn config(&self) -> Arc<ServerConfig> {
+        self.config.clone()
+    }
+
+    /// Runs a handshake in memory with a client that has these settings, without the check of the host name. Waits for the disk.
+    ///
+    /// # Errors
+    /// When either side refuses the other.
+    pub fn check_accepts(&self, client: &SecuritySettings) -> Result<(), SettingError> {
+        let mut settings = client.clone();
+        settings.set("ssl.endpoint.identification.algorithm", "");
+        self.shake_hands_with(&TlsConnector::new(&settings)?).map_err(|error| {
+            let reason = format!("nodes with these stores could not connect to each other: {error}");
+            SettingError::new("ssl.truststore.location", reason)
+        })
+    }
+
+    fn shake_hands_with(&self, client: &TlsConnector) -> Result<(), Box<dyn std::error::Error>> {
+        let mut sender =
+            Connection::from(ClientConnection::new(client.config(), Ipv4Addr::LOCALHOST.into())?);
+        let mut receiver = Connection::from(ServerConnection::new(self.config())?);
+        while sender.wants_write() {
+            let mut flight = Vec::new();
+            sender.write_tls(&mut flight)?;
+            let (mut rest, is_server) = (&flight[..], matches!(receiver, Connection::Server(_)));
+            while !rest.is_empty() && receiver.read_tls(&mut rest)? > 0 {
+                receiver.process_new_packets().map_err(|error| TlsFailure { error, is_server })?;
+            }
+            std::mem::swap(&mut sender, &mut receiver);
+        }
+        Ok(())
+    }
+
+    /// Runs the handshake. Returns the secured stream, and the distinguished name of the client if it showed a certificate. The
+    /// caller limits the time.
+    ///
+    /// # Errors
+    /// Those of the socket, and a [`TlsFailure`] if one side refuses the other.
+    pub async fn accept(&self, stream: Stream) -> io::Result<(Stream, Option<String>)> {
+        let session = ServerConnection::new(self.config.clone()).map_err(io::Error::other)?;
+        let stream = TlsStream::handshake(stream, session.into()).await?;
+        let names = stream.peer_certificate().map(|certificate| CertificateNames::read(certificate));
+        let subject = names.transpose().map_err(io::Error::other)?.map(|names| names.subject);
+        Ok((Stream::Tls(stream), subject))
+    }
+}

@@ -1,0 +1,63 @@
+//! The client's side of TLS.
+
+use std::io;
+use std::sync::Arc;
+
+use rustls::client::Resumption;
+use rustls::pki_types::ServerName;
+use rustls::{ClientConfig, ClientConnection};
+
+use super::store::Identity;
+use super::trust::{ServerVerifier, Trust};
+use super::{TlsStream, suites};
+use crate::{SecuritySettings, SettingError, Stream};
+
+/// Secures dialled connections.
+#[derive(Clone)]
+pub struct TlsConnector {
+    config: Arc<ClientConfig>,
+}
+
+impl TlsConnector {
+    /// Reads the trust store, and the key store if there is one. Waits for the disk.
+    ///
+    /// # Errors
+    /// When a setting or a store cannot be used.
+    pub fn new(settings: &SecuritySettings) -> Result<Self, SettingError> {
+        let verifier = ServerVerifier { trust: Trust::load(settings)?, checks_name: checks_name(settings)? };
+        let builder = suites::choose(settings, ClientConfig::builder_with_provider)?;
+        let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
+        let mut config = match Identity::load(settings)? {
+            Some(identity) => builder.with_client_cert_resolver(identity.resolver),
+            None => builder.with_no_client_auth(),
+        };
+        config.resumption = Resumption::disabled();
+        Ok(Self { config: Arc::new(config) })
+    }
+
+    /// Returns the configuration, for clients of other protocols.
+    pub fn config(&self) -> Arc<ClientConfig> {
+        self.config.clone()
+    }
+
+    /// Runs the handshake with the server that was dialled as `host`. The caller limits the time.
+    ///
+    /// # Errors
+    /// Those of the socket, and a [`TlsFailure`](super::TlsFailure) if one side refuses the other. In TLS 1.3 the server's refusal of
+    /// the client's certificate arrives with the first read.
+    pub async fn connect(&self, stream: Stream, host: &str) -> io::Result<Stream> {
+        let name =
+            ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).map_err(io::Error::other)?;
+        let session = ClientConnection::new(self.config.clone(), name).map_err(io::Error::other)?;
+        TlsStream::handshake(stream, session.into()).await.map(Stream::Tls)
+    }
+}
+
+fn checks_name(settings: &SecuritySettings) -> Result<bool, SettingError> {
+    const NAME: &str = "ssl.endpoint.identification.algorithm";
+    match settings.get_even_empty(NAME).unwrap_or("https").to_ascii_lowercase().as_str() {
+        "https" => Ok(true),
+        "" | "none" => Ok(false),
+        _ => Err(SettingError::new(NAME, "write https, or nothing to skip the check of the host name")),
+    }
+}

@@ -1,0 +1,93 @@
+//! Java's own key store format, version 2.
+//!
+//! After a magic number, the version and a count come the entries: a tag, an alias, a date, and then a certificate, or a protected
+//! key with its chain. The file ends with a SHA-1 digest over the password, a fixed phrase and all bytes before it.
+
+use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, SHA1_OUTPUT_LEN, digest};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use x509_cert::der::Decode;
+use x509_cert::der::asn1::AnyRef;
+
+use super::store::{Opening, Store, StoreError};
+
+const MALFORMED: StoreError = StoreError::Malformed("JKS");
+const VERSION: usize = 2;
+const KEY_ENTRY: usize = 1;
+const CERTIFICATE_ENTRY: usize = 2;
+const DIGEST_PHRASE: &[u8] = b"Mighty Aphrodite";
+
+/// Without a password the digest is not checked, as in Java.
+pub(super) fn parse(bytes: &[u8], opening: Opening<'_>) -> Result<Store, StoreError> {
+    let (body, expected) = bytes.split_last_chunk::<SHA1_OUTPUT_LEN>().ok_or(MALFORMED)?;
+    if opening
+        .store_password
+        .is_some_and(|password| sha1(password, &[DIGEST_PHRASE, body].concat()) != expected)
+    {
+        return Err(StoreError::StorePassword);
+    }
+    let mut fields = Fields(body);
+    let (_magic, VERSION) = (fields.take(4)?, fields.number(4)?) else { return Err(MALFORMED) };
+    let mut trusted = Vec::new();
+    for _ in 0..fields.number(4)? {
+        let (tag, _alias, _date) = (fields.number(4)?, fields.sized(2)?, fields.take(8)?);
+        match tag {
+            CERTIFICATE_ENTRY => trusted.push(fields.certificate()?),
+            KEY_ENTRY => {
+                let protected = fields.sized(4)?;
+                let chain: Vec<_> =
+                    (0..fields.number(4)?).map(|_| fields.certificate()).collect::<Result<_, _>>()?;
+                if opening.wants_key {
+                    let key = unprotect(protected, opening.key_password.unwrap_or_default())?;
+                    return Ok(Store { key: Some(key), certificates: chain });
+                }
+                trusted.extend(chain.into_iter().next());
+            }
+            _ => return Err(MALFORMED),
+        }
+    }
+    Ok(Store { key: None, certificates: trusted })
+}
+
+/// A protected key is a salt, the key XORed with a chain of digests that starts from the salt, and a digest of the key.
+fn unprotect(der: &[u8], password: &str) -> Result<PrivateKeyDer<'static>, StoreError> {
+    let parts = Vec::<AnyRef<'_>>::from_der(der).map_err(|_| MALFORMED)?;
+    let [_algorithm, data] = parts[..] else { return Err(MALFORMED) };
+    let (salt, rest) = data.value().split_first_chunk::<SHA1_OUTPUT_LEN>().ok_or(MALFORMED)?;
+    let (encrypted, expected) = rest.split_last_chunk::<SHA1_OUTPUT_LEN>().ok_or(MALFORMED)?;
+    let masks = std::iter::successors(Some(sha1(password, salt)), |last| Some(sha1(password, last)));
+    let key: Vec<u8> = encrypted.iter().zip(masks.flatten()).map(|(byte, mask)| byte ^ mask).collect();
+    if sha1(password, &key) == expected {
+        Ok(PrivateKeyDer::Pkcs8(key.into()))
+    } else {
+        Err(StoreError::KeyPassword)
+    }
+}
+
+fn sha1(password: &str, bytes: &[u8]) -> Vec<u8> {
+    let mut input: Vec<u8> = password.encode_utf16().flat_map(u16::to_be_bytes).collect();
+    input.extend_from_slice(bytes);
+    digest(&SHA1_FOR_LEGACY_USE_ONLY, &input).as_ref().to_vec()
+}
+
+/// The unread part of a store.
+struct Fields<'b>(&'b [u8]);
+
+impl<'b> Fields<'b> {
+    fn take(&mut self, size: usize) -> Result<&'b [u8], StoreError> {
+        self.0.split_off(..size).ok_or(MALFORMED)
+    }
+
+    fn number(&mut self, size: usize) -> Result<usize, StoreError> {
+        Ok(self.take(size)?.iter().fold(0, |number, byte| number << 8 | usize::from(*byte)))
+    }
+
+    fn sized(&mut self, prefix_size: usize) -> Result<&'b [u8], StoreError> {
+        let size = self.number(prefix_size)?;
+        self.take(size)
+    }
+
+    fn certificate(&mut self) -> Result<CertificateDer<'static>, StoreError> {
+        let _type = self.sized(2)?;
+        Ok(self.sized(4)?.to_vec().into())
+    }
+}

@@ -1,0 +1,158 @@
+//! Key stores and trust stores.
+//!
+//! A file's first bytes decide its format, not `ssl.keystore.type`: `keytool` has long written PKCS#12 into files that everybody
+//! names `.jks`, and Java reads them under either type.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::sync::Arc;
+
+use ring::digest::{SHA256, digest};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+
+use super::{CertificateNames, certificate, jks, pem, pkcs12};
+use crate::{SecuritySettings, SettingError};
+
+const KEY_STORE: &str = "ssl.keystore.location";
+const KEY: &str = "ssl.keystore.key";
+const CHAIN: &str = "ssl.keystore.certificate.chain";
+pub(super) const TRUST_STORE: &str = "ssl.truststore.location";
+const TRUSTED: &str = "ssl.truststore.certificates";
+
+/// All public authorities together have about 200 KiB.
+const STORE_BYTES_MAX: u64 = 16 * 1024 * 1024;
+
+/// The contents of a store of any format.
+#[derive(Default)]
+pub(super) struct Store {
+    /// The first key, if keys were asked for.
+    pub(super) key: Option<PrivateKeyDer<'static>>,
+    /// With a key, its chain; otherwise all trusted certificates.
+    pub(super) certificates: Vec<CertificateDer<'static>>,
+}
+
+/// How to open a store.
+#[derive(Clone, Copy)]
+pub(super) struct Opening<'p> {
+    pub(super) wants_key: bool,
+    pub(super) store_password: Option<&'p str>,
+    pub(super) key_password: Option<&'p str>,
+}
+
+/// Why a store cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum StoreError {
+    #[error(transparent)]
+    File(#[from] io::Error),
+    #[error("the store's password is missing or wrong, or the file is damaged")]
+    StorePassword,
+    #[error("the key is encrypted, and ssl.key.password is missing or wrong")]
+    KeyPassword,
+    #[error("this is not valid {0}")]
+    Malformed(&'static str),
+    #[error("{0}")]
+    Unusable(&'static str),
+}
+
+/// A private key with its certificates.
+pub(super) struct Identity {
+    pub(super) resolver: Arc<SingleCertAndKey>,
+    pub(super) names: CertificateNames,
+}
+
+/// A digest of the files that the settings name. It differs once one of them was replaced.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StoreDigest([Option<Vec<u8>>; 2]);
+
+impl StoreDigest {
+    /// Reads the key store and the trust store. Waits for the disk.
+    pub fn read(settings: &SecuritySettings) -> Self {
+        let of = |name| Some(digest(&SHA256, &read_file(settings.get(name)?).ok()?).as_ref().to_vec());
+        Self([KEY_STORE, TRUST_STORE].map(of))
+    }
+}
+
+impl Identity {
+    /// Reads the key store; `None` if the settings name none.
+    pub(super) fn load(settings: &SecuritySettings) -> Result<Option<Self>, SettingError> {
+        let store_password = settings.get("ssl.keystore.password");
+        let key_password = settings.get("ssl.key.password").or(store_password);
+        let opening = Opening { wants_key: true, store_password, key_password };
+        match (settings.get(KEY_STORE), settings.get(KEY), settings.get(CHAIN)) {
+            (None, None, None) => Ok(None),
+            (Some(path), None, None) => {
+                let identity = open(path, opening).and_then(Self::new);
+                identity.map(Some).map_err(|error| SettingError::new(KEY_STORE, format!("{path}: {error}")))
+            }
+            (None, Some(key), Some(chain)) => {
+                let identity = pem::parse([key, chain].concat().as_bytes(), opening).and_then(Self::new);
+                identity.map(Some).map_err(|error| SettingError::new(KEY, error))
+            }
+            _ => Err(SettingError::new(KEY, format!("set either {KEY_STORE}, or both {KEY} and {CHAIN}"))),
+        }
+    }
+
+    fn new(Store { key, mut certificates }: Store) -> Result<Self, StoreError> {
+        let key =
+            key.ok_or(StoreError::Unusable("it holds no private key; put the key beside its certificates"))?;
+        let key = rustls::crypto::ring::sign::any_supported_type(&key).map_err(|_| {
+            StoreError::Unusable("the key is not RSA of 2048 to 4096 bits, ECDSA P-256 or P-384, or Ed25519")
+        })?;
+        let own = key
+            .public_key()
+            .and_then(|public| certificates.iter().position(|c| certificate::has_key(c, &public)));
+        let own =
+            own.ok_or(StoreError::Unusable("it holds no certificate that belongs to the private key"))?;
+        certificates[..=own].rotate_right(1);
+        let names = CertificateNames::read(&certificates[0]).map_err(|_| StoreError::Malformed("X.509"))?;
+        Ok(Self { resolver: Arc::new(CertifiedKey::new(certificates, key).into()), names })
+    }
+}
+
+/// Reads the trust store. Without one, the machine's root certificates are trusted.
+pub(super) fn trusted(settings: &SecuritySettings) -> Result<Vec<CertificateDer<'static>>, SettingError> {
+    let store_password = settings.get("ssl.truststore.password");
+    let opening = Opening { wants_key: false, store_password, key_password: None };
+    let certificates = |store: Store| match store.certificates.is_empty() {
+        true => Err(StoreError::Unusable("it holds no certificate")),
+        false => Ok(store.certificates),
+    };
+    match (settings.get(TRUST_STORE), settings.get(TRUSTED)) {
+        (None, None) => Ok(rustls_native_certs::load_native_certs().certs),
+        (Some(path), None) => open(path, opening)
+            .and_then(certificates)
+            .map_err(|error| SettingError::new(TRUST_STORE, format!("{path}: {error}"))),
+        (None, Some(text)) => pem::parse(text.as_bytes(), opening)
+            .and_then(certificates)
+            .map_err(|error| SettingError::new(TRUSTED, error)),
+        (Some(_), Some(_)) => Err(SettingError::new(TRUSTED, format!("set either this or {TRUST_STORE}"))),
+    }
+}
+
+fn open(path: &str, opening: Opening<'_>) -> Result<Store, StoreError> {
+    parse(&read_file(path)?, opening)
+}
+
+pub(super) fn parse(bytes: &[u8], opening: Opening<'_>) -> Result<Store, StoreError> {
+    match bytes {
+        [0xfe, 0xed, 0xfe, 0xed, ..] => jks::parse(bytes, opening),
+        [0xce, 0xce, 0xce, 0xce, ..] => {
+            Err(StoreError::Unusable("JCEKS is not supported; convert it with `keytool -importkeystore`"))
+        }
+        // An ASN.1 sequence with a long length, which no text begins with.
+        [0x30, 0x80..=0x84, ..] if certificate::parse(bytes).is_ok() => {
+            Ok(Store { key: None, certificates: vec![bytes.to_vec().into()] })
+        }
+        [0x30, 0x80..=0x84, ..] => pkcs12::parse(bytes, opening),
+        _ => pem::parse(bytes, opening),
+    }
+}
+
+fn read_file(path: &str) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    if File::open(path)?.take(STORE_BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > STORE_BYTES_MAX {
+        return Err(io::Error::other(format!("a store has at most {STORE_BYTES_MAX} bytes")));
+    }
+    Ok(bytes)
+}
