@@ -35,6 +35,7 @@
 
 mod admin;
 mod backoff;
+mod classic_member;
 mod clock;
 mod cluster;
 mod config;
@@ -49,6 +50,7 @@ pub use klamm_protocol::{ErrorCode, Uuid};
 pub use klamm_records::{Compression, Header, Headers, Record, RecordError};
 
 pub use self::admin::*;
+pub use self::classic_member::{ClassicMember, Generation};
 pub use self::cluster::{Broker, Partition, Topic};
 pub use self::config::{
     Acks, AdminConfig, AutoOffsetReset, ClientConfig, ConfigError, ConsumerConfig, GroupProtocol,

@@ -5,6 +5,7 @@
 mod accumulator;
 mod batch;
 mod delivery;
+mod discard;
 mod partitioner;
 mod phase;
 mod sender;

@@ -1,0 +1,174 @@
+//! A member of a classic group that embeds a protocol other than the consumer's, as Connect's workers do.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use klamm_protocol::messages::join_group_request::JoinGroupRequestProtocol;
+use klamm_protocol::messages::leave_group_request::MemberIdentity;
+use klamm_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
+use klamm_protocol::messages::{HeartbeatRequest, JoinGroupRequest, LeaveGroupRequest, SyncGroupRequest};
+use klamm_protocol::{ApiKey, ErrorCode};
+
+use crate::cluster::Cluster;
+use crate::connection::Connection;
+use crate::{ClientConfig, RequestError};
+
+/// The four requests of a classic group's member. The caller decides when to send them and what the bytes mean.
+///
+/// No method retries. After an error the next request looks the coordinator up again.
+pub struct ClassicMember {
+    cluster: Arc<Cluster>,
+    group: String,
+    protocol_type: String,
+    member_id: String,
+    coordinator: Option<i32>,
+}
+
+/// A generation that a [`ClassicMember`] has joined.
+#[derive(Debug, Clone)]
+pub struct Generation {
+    /// Its number.
+    pub id: i32,
+    /// The protocol that the coordinator chose.
+    pub protocol: String,
+    /// This member's id.
+    pub member_id: String,
+    /// The leader's member id.
+    pub leader: String,
+    /// The id and metadata of each member. Only the leader gets them.
+    pub members: Vec<(String, Vec<u8>)>,
+}
+
+impl ClassicMember {
+    /// Returns a member that has not joined yet.
+    pub fn new(config: ClientConfig, group: &str, protocol_type: &str) -> Self {
+        let (group, protocol_type) = (group.to_owned(), protocol_type.to_owned());
+        Self {
+            cluster: Cluster::new(config),
+            group,
+            protocol_type,
+            member_id: String::new(),
+            coordinator: None,
+        }
+    }
+
+    /// Joins with metadata for each protocol, the preferred one first. Waits for the other members.
+    pub async fn join(
+        &mut self,
+        protocols: &[(&str, Vec<u8>)],
+        session_timeout_ms: i32,
+        rebalance_timeout_ms: i32,
+    ) -> Result<Generation, RequestError> {
+        let connection = self.connect().await?;
+        let version = connection.version_of(ApiKey::JoinGroup)?;
+        let patience = connection.timeout() + Duration::from_millis(rebalance_timeout_ms.max(0) as u64);
+        loop {
+            let request = JoinGroupRequest {
+                group_id: self.group.as_str().into(),
+                session_timeout_ms,
+                rebalance_timeout_ms,
+                member_id: self.member_id.clone().into(),
+                protocol_type: self.protocol_type.as_str().into(),
+                protocols: protocols
+                    .iter()
+                    .map(|(name, bytes)| JoinGroupRequestProtocol {
+                        name: (*name).into(),
+                        metadata: bytes[..].into(),
+                    })
+                    .collect(),
+                ..JoinGroupRequest::default()
+            };
+            let frame = connection.enqueue(&request, version, patience).await?.response().await?;
+            let response = frame.decode::<JoinGroupRequest<'_>>()?;
+            if response.error_code == ErrorCode::MEMBER_ID_REQUIRED && self.member_id != response.member_id {
+                self.member_id = response.member_id.into_owned();
+                continue;
+            }
+            self.check(&connection, ApiKey::JoinGroup, response.error_code)?;
+            self.member_id = response.member_id.into_owned();
+            let members = response.members.into_iter();
+            return Ok(Generation {
+                id: response.generation_id,
+                protocol: response.protocol_name.unwrap_or_default().into_owned(),
+                member_id: self.member_id.clone(),
+                leader: response.leader.into_owned(),
+                members: members.map(|it| (it.member_id.into_owned(), it.metadata.into_owned())).collect(),
+            });
+        }
+    }
+
+    /// Returns this member's assignment. The leader passes those of all members, the others pass none.
+    pub async fn sync(
+        &mut self,
+        generation: &Generation,
+        assignments: Vec<(String, Vec<u8>)>,
+    ) -> Result<Vec<u8>, RequestError> {
+        let connection = self.connect().await?;
+        let request = SyncGroupRequest {
+            group_id: self.group.as_str().into(),
+            generation_id: generation.id,
+            member_id: generation.member_id.as_str().into(),
+            group_instance_id: None,
+            protocol_type: Some(self.protocol_type.as_str().into()),
+            protocol_name: Some(generation.protocol.as_str().into()),
+            assignments: assignments
+                .into_iter()
+                .map(|(id, bytes)| SyncGroupRequestAssignment {
+                    member_id: id.into(),
+                    assignment: bytes.into(),
+                })
+                .collect(),
+        };
+        let response = connection.call(&request).await?;
+        self.check(&connection, ApiKey::SyncGroup, response.error_code)?;
+        Ok(response.assignment.into_owned())
+    }
+
+    /// Keeps the session alive. It is refused with `REBALANCE_IN_PROGRESS` when the member has to join again.
+    pub async fn heartbeat(&mut self, generation: &Generation) -> Result<(), RequestError> {
+        let connection = self.connect().await?;
+        let request = HeartbeatRequest {
+            group_id: self.group.as_str().into(),
+            generation_id: generation.id,
+            member_id: generation.member_id.as_str().into(),
+            group_instance_id: None,
+        };
+        let code = connection.call(&request).await?.error_code;
+        self.check(&connection, ApiKey::Heartbeat, code)
+    }
+
+    /// Leaves the group, so that it rebalances without waiting for the session to expire.
+    pub async fn leave(mut self) -> Result<(), RequestError> {
+        // The coordinator's own connection may still be waiting for a JoinGroup that the caller gave up.
+        let connection = self.cluster.broker(self.cluster.group_coordinator(&self.group).await?).await?;
+        let member =
+            MemberIdentity { member_id: self.member_id.as_str().into(), ..MemberIdentity::default() };
+        let request = LeaveGroupRequest {
+            group_id: self.group.as_str().into(),
+            member_id: "".into(),
+            members: vec![member],
+        };
+        let code = connection.call(&request).await?.error_code;
+        self.check(&connection, ApiKey::LeaveGroup, code)
+    }
+
+    /// Forgets the coordinator; only an answer from it makes `check` remember it again.
+    async fn connect(&mut self) -> Result<Connection, RequestError> {
+        let node = match self.coordinator.take() {
+            Some(node) => node,
+            None => self.cluster.group_coordinator(&self.group).await?,
+        };
+        Ok(self.cluster.coordinator(node).await?)
+    }
+
+    fn check(&mut self, connection: &Connection, api: ApiKey, code: ErrorCode) -> Result<(), RequestError> {
+        if code == ErrorCode::UNKNOWN_MEMBER_ID {
+            self.member_id.clear();
+        }
+        if code.is_error() {
+            return Err(RequestError::Refused { broker: connection.broker().clone(), api, code });
+        }
+        self.coordinator = connection.broker().id;
+        Ok(())
+    }
+}

@@ -1,0 +1,14 @@
+//! Ending a producer without sending what it still holds.
+
+use super::Producer;
+
+impl Producer {
+    /// Stops sending for good, so that unsent records cannot land behind those of a successor.
+    ///
+    /// Drop the producer afterwards: pending deliveries and flushes may never complete.
+    pub fn discard(&self) {
+        if let Some(sender) = &self.sender {
+            sender.abort();
+        }
+    }
+}
