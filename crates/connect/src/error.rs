@@ -93,8 +93,13 @@ impl Error {
 /// The message, and after colons what led to it.
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.message())?;
-        self.cause().map_or(Ok(()), |cause| write!(f, ": {cause}"))
+        let mut text = self.message().to_owned();
+        for cause in std::iter::successors(self.cause(), |error| error.cause()) {
+            if !text.ends_with(cause.message()) {
+                text = format!("{}: {}", text.trim_end_matches(['.', ':', ' ']), cause.message());
+            }
+        }
+        f.write_str(&text)
     }
 }
 

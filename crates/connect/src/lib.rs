@@ -57,34 +57,52 @@
 //! assert!(plugins.connector("clock").is_some());
 //! ```
 //!
-//! A sink is written the same way with [`SinkConnector`] and [`SinkTask`].
-
-// The worker that uses the rest is not here yet.
-#![allow(dead_code, unused_imports)]
+//! A sink is written the same way with [`SinkConnector`] and [`SinkTask`]. [`run`] starts a worker with such plug-ins.
+//!
+//! Inside a worker, `rest` checks requests with `validation` and writes them to the config topic (`store`). The `group` assigns
+//! connectors and tasks to workers, and the `herder` keeps a `runner` going for each one that is assigned here.
 
 pub mod config;
 pub mod data;
 
+mod background;
+mod clients;
 mod connector_events;
+mod connector_file;
 mod converter;
 mod converters;
 mod error;
 mod file_stream;
+mod group;
+mod herder;
+mod job;
+mod limits;
+mod loggers;
+mod metrics;
 mod plugins;
 mod predicates;
 mod record;
+mod rest;
+mod runner;
 mod sink;
 mod source;
+mod store;
+mod time;
 mod transforms;
+mod validation;
+mod worker;
+mod worker_settings;
 
 pub use klamm_client::TopicPartition;
 
+pub use self::connector_file::{NewConnector, read_properties};
 pub use self::converter::{
     Converter, ConverterPlugin, Predicate, PredicatePlugin, Transform, TransformPlugin,
 };
 pub use self::error::{Context, Error};
 pub use self::plugins::{Plugin, Plugins};
 pub use self::record::{Header, Record, SinkRecord, SourceRecord};
+pub use self::rest::RestClient;
 pub use self::sink::{
     ErrantRecordReporter, Offsets, SinkConnector, SinkConnectorContext, SinkTask, SinkTaskContext,
 };
@@ -92,3 +110,5 @@ pub use self::source::{
     OffsetReader, RecordMetadata, SourceConnector, SourceConnectorContext, SourceTask, SourceTaskContext,
     TransactionContext,
 };
+pub use self::store::config_state::TargetState;
+pub use self::worker::{Progress, Worker, run};

@@ -3,6 +3,8 @@
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
+use klamm_client::ProducerRecord;
+
 use crate::data::{Map, SchemaAndValue};
 
 /// A record with decoded key, value and headers: what transforms change.
@@ -92,13 +94,44 @@ pub struct SinkRecord {
     pub(crate) raw: Option<Arc<RawRecord>>,
 }
 
-/// A record's bytes as they were read.
+/// A record's bytes, as a topic holds them.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(crate) struct RawRecord {
     pub(crate) key: Option<Vec<u8>>,
     pub(crate) value: Option<Vec<u8>>,
     pub(crate) headers: Vec<(String, Option<Vec<u8>>)>,
-    pub(crate) timestamp_ms: i64,
+    pub(crate) timestamp_ms: Option<i64>,
+}
+
+impl RawRecord {
+    pub(crate) fn headers(&self) -> Vec<klamm_client::Header<'_>> {
+        self.headers
+            .iter()
+            .map(|(key, value)| klamm_client::Header { key: key.as_bytes(), value: value.as_deref() })
+            .collect()
+    }
+
+    pub(crate) fn to_topic<'a>(
+        &'a self,
+        topic: &'a str,
+        headers: &'a [klamm_client::Header<'a>],
+    ) -> ProducerRecord<'a> {
+        let (key, value) = (self.key.as_deref(), self.value.as_deref());
+        ProducerRecord { topic, partition: None, timestamp_ms: self.timestamp_ms, key, value, headers }
+    }
+
+    pub(crate) fn copy_of(read: &klamm_client::Record<'_>) -> Self {
+        Self {
+            key: read.key.map(Vec::from),
+            value: read.value.map(Vec::from),
+            headers: read
+                .headers
+                .clone()
+                .map(|it| (it.key_str().into_owned(), it.value.map(Vec::from)))
+                .collect(),
+            timestamp_ms: (read.timestamp >= 0).then_some(read.timestamp),
+        }
+    }
 }
 
 impl SinkRecord {

@@ -125,10 +125,20 @@ fn member(package: &Value) -> Member {
     let text = |value: &Value| value.as_str().unwrap().to_owned();
     let own = |name: String| name.strip_prefix("klamm-").map(str::to_owned).unwrap_or(name);
     let dependencies = package["dependencies"].as_array().unwrap();
+    // Connect's tests start a broker in their own process.
+    let is_test_broker = |it: &Value| {
+        package["name"] == "klamm-connect"
+            && it["kind"] == "dev"
+            && (it["name"] == "klamm-broker" || it["name"] == "klamm-log")
+    };
     Member {
         name: own(text(&package["name"])),
         folder: Path::new(&text(&package["manifest_path"])).parent().unwrap().to_owned(),
-        dependencies: dependencies.iter().map(|dependency| own(text(&dependency["name"]))).collect(),
+        dependencies: dependencies
+            .iter()
+            .filter(|it| !is_test_broker(it))
+            .map(|it| own(text(&it["name"])))
+            .collect(),
     }
 }
 

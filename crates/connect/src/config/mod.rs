@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 pub use self::def::{ConfigDef, Importance, Kind, Setting, Width};
 pub use self::parse::FromSetting;
+pub(crate) use self::parse::items;
 pub use self::validate::{ConfigValue, Report};
 use crate::Error;
 

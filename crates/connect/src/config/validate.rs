@@ -45,10 +45,6 @@ impl Report {
     pub fn error_count(&self) -> usize {
         self.values.iter().map(|value| value.errors.len()).sum()
     }
-
-    pub(crate) fn append(&mut self, other: Self) {
-        self.values.extend(other.values);
-    }
 }
 
 impl ConfigDef {

@@ -5,18 +5,23 @@
 //! replaces.
 
 mod instances;
+mod roles;
 mod sink;
 mod source;
 
 use std::sync::Arc;
 
-pub(crate) use self::sink::{SinkFactory, SinkTaskHandle, StartedSink};
-pub(crate) use self::source::{SourceFactory, SourceTaskHandle, StartedSource};
+pub(crate) use self::roles::PluginRole;
+pub(crate) use self::sink::{SinkFactory, SinkTaskHandle};
+pub(crate) use self::source::{SourceFactory, SourceTaskHandle, StartedConnector};
 use crate::config::{Config, ConfigDef};
 use crate::{
     Converter, ConverterPlugin, Error, Predicate, PredicatePlugin, SinkConnector, SourceConnector, Transform,
     TransformPlugin,
 };
+
+/// The version of Kafka Connect that the worker and the plug-ins with Kafka's class names report.
+pub(crate) const KAFKA_VERSION: &str = "4.4.0";
 
 /// A plug-in with its names.
 #[derive(Clone)]
@@ -72,7 +77,9 @@ impl Plugin {
     }
 
     fn new(class: &str, config: impl Fn() -> ConfigDef + Send + Sync + 'static, kind: PluginKind) -> Self {
-        let version = env!("CARGO_PKG_VERSION").to_owned();
+        let version =
+            if class.starts_with("org.apache.kafka.") { KAFKA_VERSION } else { env!("CARGO_PKG_VERSION") }
+                .to_owned();
         Self { class: class.to_owned(), aliases: Vec::new(), version, config: Arc::new(config), kind }
     }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use klamm_client::TopicPartition;
 
-use super::source::Later;
+use super::source::{Later, StartedConnector};
 use crate::config::{Config, Report, Settings};
 use crate::sink::{Offsets, SinkConnector, SinkConnectorContext, SinkTask, SinkTaskContext};
 use crate::{Error, SinkRecord};
@@ -17,7 +17,7 @@ pub(crate) trait SinkFactory: Send + Sync {
         &self,
         config: Settings,
         context: SinkConnectorContext,
-    ) -> Later<'_, Result<Box<dyn StartedSink>, Error>>;
+    ) -> Later<'_, Result<Box<dyn StartedConnector>, Error>>;
     fn start_task(
         &self,
         config: Settings,
@@ -29,12 +29,6 @@ pub(crate) trait SinkFactory: Send + Sync {
         config: &'a Settings,
         offsets: &'a BTreeMap<TopicPartition, Option<i64>>,
     ) -> Later<'a, Result<bool, Error>>;
-}
-
-/// A running connector.
-pub(crate) trait StartedSink: Send + Sync {
-    fn task_configs(&self, max_tasks: usize) -> Later<'_, Result<Vec<Settings>, Error>>;
-    fn stop(&self) -> Later<'_, ()>;
 }
 
 /// A running task.
@@ -57,10 +51,10 @@ impl<C: SinkConnector> SinkFactory for Factory<C> {
         &self,
         config: Settings,
         context: SinkConnectorContext,
-    ) -> Later<'_, Result<Box<dyn StartedSink>, Error>> {
+    ) -> Later<'_, Result<Box<dyn StartedConnector>, Error>> {
         Box::pin(async move {
             let config = Config::new(C::config(), config)?;
-            Ok(Box::new(Started(C::start(config, context).await?)) as Box<dyn StartedSink>)
+            Ok(Box::new(Started(C::start(config, context).await?)) as Box<dyn StartedConnector>)
         })
     }
 
@@ -90,7 +84,7 @@ impl<C: SinkConnector> SinkFactory for Factory<C> {
 
 struct Started<C>(C);
 
-impl<C: SinkConnector> StartedSink for Started<C> {
+impl<C: SinkConnector> StartedConnector for Started<C> {
     fn task_configs(&self, max_tasks: usize) -> Later<'_, Result<Vec<Settings>, Error>> {
         Box::pin(self.0.task_configs(max_tasks))
     }

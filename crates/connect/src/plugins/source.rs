@@ -18,7 +18,7 @@ pub(crate) trait SourceFactory: Send + Sync {
         &self,
         config: Settings,
         context: SourceConnectorContext,
-    ) -> Later<'_, Result<Box<dyn StartedSource>, Error>>;
+    ) -> Later<'_, Result<Box<dyn StartedConnector>, Error>>;
     fn start_task(
         &self,
         config: Settings,
@@ -35,7 +35,7 @@ pub(crate) trait SourceFactory: Send + Sync {
 }
 
 /// A running connector.
-pub(crate) trait StartedSource: Send + Sync {
+pub(crate) trait StartedConnector: Send + Sync {
     fn task_configs(&self, max_tasks: usize) -> Later<'_, Result<Vec<Settings>, Error>>;
     fn stop(&self) -> Later<'_, ()>;
 }
@@ -59,10 +59,10 @@ impl<C: SourceConnector> SourceFactory for Factory<C> {
         &self,
         config: Settings,
         context: SourceConnectorContext,
-    ) -> Later<'_, Result<Box<dyn StartedSource>, Error>> {
+    ) -> Later<'_, Result<Box<dyn StartedConnector>, Error>> {
         Box::pin(async move {
             let config = Config::new(C::config(), config)?;
-            Ok(Box::new(Started(C::start(config, context).await?)) as Box<dyn StartedSource>)
+            Ok(Box::new(Started(C::start(config, context).await?)) as Box<dyn StartedConnector>)
         })
     }
 
@@ -100,7 +100,7 @@ impl<C: SourceConnector> SourceFactory for Factory<C> {
 
 struct Started<C>(C);
 
-impl<C: SourceConnector> StartedSource for Started<C> {
+impl<C: SourceConnector> StartedConnector for Started<C> {
     fn task_configs(&self, max_tasks: usize) -> Later<'_, Result<Vec<Settings>, Error>> {
         Box::pin(self.0.task_configs(max_tasks))
     }

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use klamm_client::TopicPartition;
 use parking_lot::Mutex;
-use tokio::sync::{mpsc, oneshot};
 
 use super::Offsets;
 use crate::connector_events::ConnectorEvents;
+use crate::runner::Tolerance;
 use crate::{Error, SinkRecord};
 
 /// Connect's side of a sink connector. Cheap to clone.
@@ -52,7 +52,6 @@ pub(crate) struct Wishes {
     pub(crate) assignment: BTreeSet<TopicPartition>,
     pub(crate) seek: Offsets,
     pub(crate) pause: BTreeSet<TopicPartition>,
-    pub(crate) resume: BTreeSet<TopicPartition>,
     pub(crate) is_commit_due: bool,
     pub(crate) retry_after: Option<Duration>,
 }
@@ -90,20 +89,12 @@ impl SinkTaskContext {
 
     /// Reads nothing of these partitions until [`SinkTaskContext::resume`].
     pub fn pause(&self, partitions: &[TopicPartition]) {
-        let mut wishes = self.wishes.lock();
-        for partition in partitions {
-            wishes.resume.remove(partition);
-            wishes.pause.insert(partition.clone());
-        }
+        self.wishes.lock().pause.extend(partitions.iter().cloned());
     }
 
     /// Goes on reading these partitions.
     pub fn resume(&self, partitions: &[TopicPartition]) {
-        let mut wishes = self.wishes.lock();
-        for partition in partitions {
-            wishes.pause.remove(partition);
-            wishes.resume.insert(partition.clone());
-        }
+        self.wishes.lock().pause.retain(|partition| !partitions.contains(partition));
     }
 
     /// The partitions that are this task's now.
@@ -127,27 +118,17 @@ impl SinkTaskContext {
 }
 
 /// Takes records that a sink cannot process: they go to the dead-letter queue and the log.
-#[derive(Clone, Debug)]
-pub struct ErrantRecordReporter(mpsc::Sender<Report>);
-
-#[derive(Debug)]
-pub(crate) struct Report {
-    pub(crate) record: SinkRecord,
-    pub(crate) error: Error,
-    pub(crate) answer: oneshot::Sender<Result<(), Error>>,
-}
+#[derive(Clone)]
+pub struct ErrantRecordReporter(Arc<Tolerance>);
 
 impl ErrantRecordReporter {
-    pub(crate) fn new(reports: mpsc::Sender<Report>) -> Self {
-        Self(reports)
+    pub(crate) fn new(tolerance: Arc<Tolerance>) -> Self {
+        Self(tolerance)
     }
 
     /// Reports a record with what is wrong with it. Returns once it is safe in the dead-letter queue, or an error if the
     /// connector tolerates none (`errors.tolerance=none`): then the task has to fail with it.
     pub async fn report(&self, record: SinkRecord, error: Error) -> Result<(), Error> {
-        let (answer, answered) = oneshot::channel();
-        let gone = || Error::new("the task is being stopped");
-        self.0.send(Report { record, error, answer }).await.map_err(|_| gone())?;
-        answered.await.unwrap_or_else(|_| Err(gone()))
+        self.0.report(record, error).await
     }
 }

@@ -8,7 +8,6 @@ use std::future::Future;
 use klamm_client::TopicPartition;
 
 pub use self::context::{ErrantRecordReporter, SinkConnectorContext, SinkTaskContext};
-pub(crate) use self::context::{Report, Wishes};
 use crate::config::{self, Config, ConfigDef, Settings};
 use crate::{Error, SinkRecord};
 
@@ -79,6 +78,9 @@ pub trait SinkTask: Sized + Send + 'static {
     }
 
     /// Returns the offsets that may be committed: all of them after a `flush`, unless the task knows better.
+    ///
+    /// It is also called after `put` has failed, and has to fail if records of earlier calls were lost. After a retriable error
+    /// the partitions are closed, rewound to their committed offsets and opened again.
     fn pre_commit(&mut self, offsets: Offsets) -> impl Future<Output = Result<Offsets, Error>> + Send {
         async move {
             self.flush(&offsets).await?;

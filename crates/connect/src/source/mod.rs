@@ -4,6 +4,7 @@ mod context;
 
 use std::future::Future;
 
+pub(crate) use self::context::Boundary;
 pub use self::context::{OffsetReader, SourceConnectorContext, SourceTaskContext, TransactionContext};
 use crate::config::{Config, ConfigDef, Report, Settings};
 use crate::data::Map;
@@ -67,11 +68,12 @@ pub trait SourceTask: Sized + Send + 'static {
 
     /// Waits for the next records and returns them. An empty list is fine too.
     ///
-    /// When the task is paused or stopped, the future is dropped at a point where it waits. So don't keep records that
-    /// were taken from the source in local variables across an `await`, or take them from a place that remembers them.
+    /// It has to be cancel safe: the future is dropped when the task is paused or stopped, and when earlier records are
+    /// acknowledged or due for a commit. So keep records that were taken from the source in `self` across an `await`.
     fn poll(&mut self) -> impl Future<Output = Result<Vec<SourceRecord>, Error>> + Send;
 
-    /// The record is in its topic at `offset`, or was dropped by a transform (`None`).
+    /// The record is in its topic, or was dropped or skipped (`None`). Calls come in the order of `poll`, and the record has
+    /// only its source partition and offset left.
     fn commit_record(&mut self, _record: &SourceRecord, _delivered: Option<RecordMetadata>) {}
 
     /// The offsets of all records for which `commit_record` was called are stored now: the source may forget them.

@@ -1,7 +1,10 @@
 //! Recordings of Kafka Connect, replayed. `GOLDEN_DIR` names another folder of the same format.
 
+mod broker;
+mod conversations;
 mod converters;
 mod notation;
+mod promises;
 mod transforms;
 mod vectors;
 

@@ -40,10 +40,6 @@ struct Rules {
 }
 
 impl JsonConverter {
-    pub(crate) fn schemaless() -> Self {
-        Self::default()
-    }
-
     fn read_schema(&self, text: Text<'_>) -> Result<Option<Schema>, Error> {
         let mut cache = self.read.lock();
         if let Some(schema) = cache.get(text.as_str()) {

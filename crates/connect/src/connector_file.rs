@@ -1,0 +1,113 @@
+//! Files that describe a connector, in the three forms that Kafka's standalone worker reads.
+
+use std::fs;
+use std::path::Path;
+
+use klamm_config::{properties, text};
+use serde_json::{Map, Value};
+
+use crate::config::Settings;
+use crate::{Context, Error, TargetState};
+
+/// A connector to be created.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct NewConnector {
+    /// Its name.
+    pub name: String,
+    /// Its settings.
+    pub settings: Settings,
+    /// The state to begin in; `None` runs it.
+    pub initial_state: Option<TargetState>,
+}
+
+impl NewConnector {
+    /// Reads properties, a JSON object of settings, or the body of `POST /connectors`. Without a name, the connector is
+    /// named after the file.
+    pub fn read(path: &Path) -> Result<Self, Error> {
+        let failed = || format!("Cannot read {}", path.display());
+        let bytes = fs::read(path).context(failed())?;
+        let text = std::io::read_to_string(text::TextReader::new(&bytes[..]));
+        let is_json = path.extension().is_some_and(|it| it == "json")
+            || text.as_ref().is_ok_and(|it| it.trim_start().starts_with('{'));
+        let read = if is_json {
+            from_json(&text.context(failed())?)
+        } else {
+            from_properties(&bytes).map(|it| (it, None))
+        };
+        let (mut settings, initial_state) = read.context(failed())?;
+        if !settings.contains_key("connector.class") {
+            return Err(Error::config(format!(
+                "{} describes no connector: it has no connector.class",
+                path.display()
+            )));
+        }
+        let stem = path.file_stem().unwrap_or_default().to_string_lossy();
+        let name = settings.get("name").map_or(&*stem, |name| name.trim()).to_owned();
+        settings.insert("name".to_owned(), name.clone());
+        Ok(Self { name, settings, initial_state })
+    }
+}
+
+/// Reads a Java properties file, such as a worker's.
+pub fn read_properties(path: &Path) -> Result<Settings, Error> {
+    fs::read(path)
+        .map_err(Error::from)
+        .and_then(|bytes| from_properties(&bytes))
+        .context(format!("Cannot read {}", path.display()))
+}
+
+fn from_properties(bytes: &[u8]) -> Result<Settings, Error> {
+    Ok(properties::parse(bytes)
+        .context("it is not a properties file")?
+        .into_iter()
+        .map(|it| (it.key, it.value))
+        .collect())
+}
+
+fn from_json(text: &str) -> Result<(Settings, Option<TargetState>), Error> {
+    let mut members: Map<String, Value> = serde_json::from_str(text).context("it is not a JSON object")?;
+    let mut initial_state = None;
+    if let Some(Value::Object(mut config)) = members.get("config").cloned() {
+        if let Some(state) = members.get("initial_state").filter(|state| !state.is_null()) {
+            let wrong =
+                || Error::config(format!("initial_state is {state}; it can be RUNNING, PAUSED or STOPPED"));
+            initial_state = Some(state.as_str().and_then(TargetState::from_initial_state).ok_or_else(wrong)?);
+        }
+        config.extend(members.remove_entry("name"));
+        members = config;
+    }
+    let setting = |(name, value)| match value {
+        Value::String(text) => Ok((name, text)),
+        Value::Bool(_) | Value::Number(_) => Ok((name, value.to_string())),
+        _ => Err(Error::config(format!("the value of {name} has to be text, a number or a boolean"))),
+    };
+    Ok((members.into_iter().map(setting).collect::<Result<_, _>>()?, initial_state))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_form_and_encoding_gives_the_same_connector() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("ü.txt");
+        let forms = [
+            "\r\nconnector.class = file\r\ntasks.max=2\r\n",
+            r#"{"connector.class": "file", "tasks.max": 2}"#,
+            r#" {"name": "ü", "config": {"connector.class": "file", "tasks.max": "2"}}"#,
+        ];
+        for form in forms {
+            let marked = format!("\u{feff}{form}");
+            for bytes in
+                [form.into(), marked.encode_utf16().flat_map(u16::to_le_bytes).collect(), marked.into_bytes()]
+            {
+                fs::write(&path, bytes).unwrap();
+                assert_eq!(
+                    Vec::from_iter(NewConnector::read(&path).unwrap().settings.into_values()),
+                    ["file", "ü", "2"]
+                );
+            }
+        }
+    }
+}

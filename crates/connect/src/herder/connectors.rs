@@ -1,0 +1,62 @@
+//! Looking connectors up, and storing their settings.
+
+use tokio::time::timeout;
+
+use super::{Herder, Refusal};
+use crate::config::{Config, Settings};
+use crate::job::Job;
+use crate::store::config_state::{ConnectorState, TargetState, connector_record, target_record};
+use crate::store::statuses::State;
+use crate::validation::{self, Submitted, definitions};
+use crate::{Error, Plugin};
+
+impl Herder {
+    pub(crate) fn connector(&self, name: &str) -> Result<ConnectorState, Refusal> {
+        let found = self.configs.state().connectors.get(name).cloned();
+        found.ok_or_else(|| Refusal::new(404, format!("Connector {name} not found")))
+    }
+
+    /// Returns the plug-in that stored settings name, and those settings resolved and with Connect's defaults.
+    pub(crate) fn configure(&self, stored: &Settings) -> Result<(&Plugin, Config), Error> {
+        let settings = self.settings.resolve(stored);
+        let class = settings.get("connector.class").map_or("", |class| class.trim());
+        let plugin = validation::find_connector(&self.plugins, class)?;
+        Ok((plugin, Config::new(definitions::for_connector(plugin), settings)?))
+    }
+
+    /// Validates and stores a connector's settings. Returns the connector as it was before.
+    pub(crate) async fn put_connector(
+        &self,
+        name: &str,
+        submitted: &Submitted,
+        initial: Option<TargetState>,
+        may_replace: bool,
+    ) -> Result<Option<ConnectorState>, Refusal> {
+        self.check_leader()?;
+        let settings = validation::accept(self, submitted).await?;
+        let mut lead = self.lead().await?;
+        let before = self.connector(name).ok();
+        if before.is_some() && !may_replace {
+            return Err(Refusal::new(409, format!("Connector {name} already exists")));
+        }
+        // The target state comes first, so that a stopped connector never runs.
+        let mut records = Vec::from_iter(initial.map(|target| target_record(name, target)));
+        records.push(connector_record(name, &settings));
+        lead.write(&records).await?;
+        Ok(before)
+    }
+
+    /// Waits a while for a started connector to have tasks for its settings, or to fail.
+    pub(crate) async fn wait_for_tasks(&self, name: &str) {
+        let (mut configs, mut statuses, job) =
+            (self.configs.subscribe(), self.statuses.subscribe(), Job::connector(name));
+        let committed = configs.wait_for(|state| {
+            state.target(name) != TargetState::Started
+                || state.find(&job).is_none_or(|it| it.applied == it.settings)
+        });
+        tokio::select! {
+            _ = timeout(self.settings.shutdown_timeout, committed) => {}
+            _ = statuses.wait_for(|state| state.jobs.get(&job).is_some_and(|it| it.state == State::Failed)) => {}
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! Makes the jobs that run here match the config topic and the assignment.
+//!
+//! A job's old run has ended, or was cancelled after `task.shutdown.graceful.timeout.ms`, before its next one starts.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use tokio::time::{Instant, timeout_at};
+
+use super::{Herder, Refusal};
+use crate::job::Job;
+use crate::runner::Runner;
+use crate::store::statuses::State;
+
+#[derive(Default)]
+pub(super) struct RunningJobs {
+    runners: BTreeMap<Job, Runner>,
+    is_closed: bool,
+}
+
+/// A job to end, and the state to report then; `None` deletes its status.
+type Ending = (Job, Option<State>);
+
+impl Herder {
+    /// Reconciles after every change; never returns.
+    pub(crate) async fn follow_changes(self: &Arc<Self>) {
+        let (mut configs, mut role) = (self.configs.subscribe(), self.role.subscribe());
+        loop {
+            self.apply_log_levels();
+            self.reconcile().await;
+            tokio::select! {
+                _ = configs.changed() => {}
+                _ = role.changed() => {}
+            }
+        }
+    }
+
+    pub(crate) fn apply_log_levels(&self) {
+        self.loggers.lock().follow(&self.configs.state());
+    }
+
+    /// Runs in a task of its own, so that a caller who gives up cannot cut a graceful stop short.
+    pub(crate) async fn reconcile(self: &Arc<Self>) {
+        let herder = Arc::clone(self);
+        let reconciling = tokio::spawn(async move {
+            let mut running = herder.running.lock().await;
+            let outdated = herder.review(&mut running);
+            herder.end(&mut running, outdated).await;
+            herder.start_missing(&mut running);
+        });
+        let _ = reconciling.await;
+    }
+
+    /// Restarts a job on the worker that has it. Returns the state that it reaches.
+    pub(crate) async fn restart(self: &Arc<Self>, job: &Job) -> Result<State, Refusal> {
+        let mut running = self.running.lock().await;
+        if self.owns(job) {
+            self.end(&mut running, vec![(job.clone(), Some(State::Unassigned))]).await;
+            self.start_missing(&mut running);
+        }
+        let Some(mut state) = running.runners.get(job).map(|runner| runner.state.clone()) else {
+            self.check_leader()?;
+            return Err(Refusal::Forward(self.role.borrow().owners.get(job).cloned()));
+        };
+        drop(running);
+        Ok(state
+            .wait_for(|state| *state != State::Unassigned)
+            .await
+            .map_or(State::Unassigned, |state| *state))
+    }
+
+    /// Ends all jobs for good.
+    pub(crate) async fn close(self: &Arc<Self>) {
+        self.running.lock().await.is_closed = true;
+        self.reconcile().await;
+        self.offsets.release();
+    }
+
+    /// Passes target states on, and returns the jobs that have to end.
+    fn review(&self, running: &mut RunningJobs) -> Vec<Ending> {
+        let configs = self.configs.state();
+        let mut outdated = Vec::new();
+        for (job, runner) in &mut running.runners {
+            let seen = std::mem::replace(&mut runner.config_offset, configs.offset);
+            let is_failed = *runner.state.borrow() == State::Failed;
+            match configs.find(job) {
+                None => outdated.push((job.clone(), None)),
+                Some(it) if running.is_closed || !self.owns(job) || it.is_reconfigured_since(seen, job) => {
+                    outdated.push((job.clone(), Some(State::Unassigned)));
+                }
+                Some(it) if it.is_restarted_since(seen, job, is_failed) => {
+                    outdated.push((job.clone(), Some(State::Restarting)))
+                }
+                Some(_) => runner.order(Some(configs.target(&job.connector))),
+            }
+        }
+        outdated
+    }
+
+    async fn end(&self, running: &mut RunningJobs, endings: Vec<Ending>) {
+        endings.iter().filter_map(|(job, _)| running.runners.get(job)).for_each(|runner| runner.order(None));
+        let deadline = Instant::now() + self.settings.shutdown_timeout;
+        for (job, state) in endings {
+            let Some(runner) = running.runners.remove(&job) else { continue };
+            if timeout_at(deadline, runner.ended()).await.is_err() {
+                tracing::warn!(
+                    "{} {job} did not stop within task.shutdown.graceful.timeout.ms and is cancelled",
+                    job.kind()
+                );
+            }
+            self.metrics.remove(&job);
+            let is_elsewhere = self.statuses.state().jobs.get(&job).is_some_and(|it| it.worker_id != self.id);
+            if !is_elsewhere {
+                self.statuses.put(&job, state.map(|state| self.status(state))).await;
+            }
+        }
+    }
+
+    fn start_missing(self: &Arc<Self>, running: &mut RunningJobs) {
+        let configs = self.configs.state();
+        for job in configs.jobs().into_iter().filter(|job| !running.is_closed && self.owns(job)) {
+            running.runners.entry(job).or_insert_with_key(|job| Runner::start(self, job, &configs));
+        }
+    }
+}

@@ -1,0 +1,36 @@
+//! The bounds of a worker.
+
+use std::time::Duration;
+
+/// Size of a REST request's body. A connector's settings have to fit into one record.
+pub(crate) const BODY_BYTES_MAX: usize = 4 << 20;
+/// Time for a REST request, and for reading an internal topic to its end.
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(90);
+/// Loggers that the REST API may create.
+pub(crate) const LOGGERS_MAX: usize = 1000;
+/// Tasks of one connector.
+pub(crate) const TASKS_MAX: usize = 10_000;
+/// Length of a connector's name, which the group protocol writes with 16 bits.
+pub(crate) const NAME_BYTES_MAX: usize = 10_000;
+/// Length of the trace in a status or a dead letter; errors may quote whole records.
+pub(crate) const TRACE_BYTES_MAX: usize = 32 << 10;
+/// A source task with so many unacknowledged records is not polled.
+pub(crate) const IN_FLIGHT_RECORDS_MAX: usize = 16_000;
+/// A transaction with so many records is committed before its interval is over.
+pub(crate) const TRANSACTION_RECORDS_MAX: usize = 100_000;
+/// A sink's `put` gets no further batch once it has so many bytes.
+pub(crate) const PUT_BYTES: usize = 256 << 10;
+/// An idle sink's `put` is called this often.
+pub(crate) const IDLE_PUT_INTERVAL: Duration = Duration::from_millis(500);
+/// A sink with `topics.regex` looks for new topics this often.
+pub(crate) const TOPIC_DISCOVERY_INTERVAL: Duration = Duration::from_secs(5);
+/// The leader looks for orphaned statuses and an expired session key this often.
+pub(crate) const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(10);
+/// The first pause before something is retried.
+pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(300);
+/// The longest one, unless a setting says otherwise.
+pub(crate) const RETRY_PAUSE_MAX: Duration = Duration::from_secs(10);
+/// Members of one JSON object in a request.
+pub(crate) const SETTINGS_MAX: usize = 10_000;
+/// Transforms of one connector, and its predicates.
+pub(crate) const ALIASES_MAX: usize = 1000;

@@ -1,0 +1,78 @@
+//! A client of the REST API, for the command line and for other workers.
+
+use reqwest::{Client, Method, RequestBuilder, Url};
+use serde_json::Value;
+
+use super::JSON;
+use crate::limits::REQUEST_TIMEOUT;
+use crate::{Context, Error};
+
+/// Calls the REST API of a Klamm or Kafka Connect worker.
+#[derive(Clone)]
+pub struct RestClient {
+    http: Client,
+    url: Url,
+}
+
+impl RestClient {
+    /// Returns a client for `[http[s]://][user:password@]host:port`.
+    pub fn new(url: &str) -> Result<Self, Error> {
+        let http = klamm_net::http::client_builder().no_proxy().timeout(REQUEST_TIMEOUT).build();
+        Self::over(http.context("Cannot create an HTTP client")?, url)
+    }
+
+    /// Sends a request to the path of these segments. Returns the body, or null if there is none.
+    ///
+    /// The error holds the worker's message. It is retriable if a rebalance was in the way.
+    pub async fn call(
+        &self,
+        method: &str,
+        path: &[&str],
+        query: &str,
+        body: Option<&Value>,
+    ) -> Result<Value, Error> {
+        self.send(self.request(method.parse().context(method)?, path, query, body)).await
+    }
+
+    pub(crate) fn over(http: Client, url: &str) -> Result<Self, Error> {
+        let scheme = if url.contains("://") { "" } else { "http://" };
+        Ok(Self {
+            http,
+            url: Url::parse(&format!("{scheme}{url}")).context("The worker's URL is malformed")?,
+        })
+    }
+
+    pub(crate) fn request(
+        &self,
+        method: Method,
+        path: &[&str],
+        query: &str,
+        body: Option<&Value>,
+    ) -> RequestBuilder {
+        let mut url = self.url.clone();
+        if let Ok(mut segments) = url.path_segments_mut() {
+            segments.pop_if_empty().extend(path);
+        }
+        url.set_query((!query.is_empty()).then_some(query));
+        self.http
+            .request(method, url)
+            .header("content-type", JSON)
+            .body(body.map(Value::to_string).unwrap_or_default())
+    }
+
+    pub(crate) async fn send(&self, request: RequestBuilder) -> Result<Value, Error> {
+        let worker = self.url.origin().ascii_serialization();
+        let failed = format!("No Connect worker answers at {worker}");
+        let response = request.send().await.map_err(reqwest::Error::without_url).context(&failed)?;
+        let (status, bytes) = (response.status(), response.bytes().await.context(failed)?);
+        let body = if bytes.is_empty() { Some(Value::Null) } else { serde_json::from_slice(&bytes).ok() };
+        let message = match body {
+            Some(body) if status.is_success() => return Ok(body),
+            Some(ref body) if let Some(message) = body["message"].as_str() => message.to_owned(),
+            _ => format!("{worker} answered {status} without Connect's JSON"),
+        };
+        let is_passing = matches!(status.as_u16(), 409 | 500)
+            && ["rebalance", "stale configuration"].iter().any(|it| message.contains(it));
+        Err(if is_passing { Error::retriable(message) } else { Error::new(message) })
+    }
+}

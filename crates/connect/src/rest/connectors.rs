@@ -1,0 +1,181 @@
+//! Routes that create, show, change and delete connectors.
+
+use serde_json::{Map, Value, json};
+use tokio::time::timeout;
+
+use super::body::{ENTITIES, Node, null_pointer};
+use super::{Answer, Request, empty, lifecycle, path, reply, set_header};
+use crate::config::Settings;
+use crate::herder::{Herder, Refusal};
+use crate::limits::RETRY_PAUSE;
+use crate::store::config_state::{ConnectorState, TargetState, connector_record, deletion_records};
+use crate::validation::{self, Submitted};
+
+pub(super) async fn list(request: &Request) -> Answer {
+    let herder = &request.herder;
+    catch_up(herder).await;
+    let names: Vec<_> = herder.configs.state().connectors.keys().cloned().collect();
+    if request.parameter("expand").is_none() {
+        return reply(200, json!(names));
+    }
+    let expand = |name: String| {
+        let mut parts = Map::new();
+        for (_, part) in request.query().filter(|(parameter, _)| parameter == "expand") {
+            let value = match &*part {
+                "status" => lifecycle::status_json(herder, &name, None).ok()?,
+                "info" => info(herder, &name, &herder.connector(&name).ok()?),
+                _ => continue,
+            };
+            parts.insert(part.into_owned(), value);
+        }
+        Some((name, parts))
+    };
+    reply(200, names.into_iter().filter_map(expand).collect())
+}
+
+pub(super) async fn describe(request: &Request) -> Answer {
+    reply(200, info(&request.herder, request.name(), &current(request).await?))
+}
+
+pub(super) async fn config(request: &Request) -> Answer {
+    reply(200, json!(current(request).await?.settings))
+}
+
+pub(super) async fn tasks(request: &Request) -> Answer {
+    let task =
+        |(task, config)| json!({ "id": { "connector": request.name(), "task": task }, "config": config });
+    reply(200, current(request).await?.tasks.iter().enumerate().map(task).collect())
+}
+
+pub(super) async fn create(request: &Request) -> Answer {
+    let body = request.json()?;
+    if body.is_null() {
+        return Err(null_pointer(&format!("{ENTITIES}.CreateConnectorRequest.name()"), "createRequest"));
+    }
+    let [config, name, initial] =
+        body.entity("CreateConnectorRequest", ["config", "name", "initial_state"])?;
+    let (name, initial) = (name.text()?.unwrap_or_default(), initial_state(&initial)?);
+    store(&request.herder, name.trim_ascii(), config.settings("connectorConfig")?, initial, false).await
+}
+
+pub(super) async fn put_config(request: &Request) -> Answer {
+    store(&request.herder, request.name(), request.json()?.settings("connectorConfig")?, None, true).await
+}
+
+/// A null removes a setting. The patch is merged again if the settings change while it is validated.
+pub(super) async fn patch_config(request: &Request) -> Answer {
+    let (herder, name) = (&request.herder, request.name());
+    let patch = request.json()?;
+    if patch.is_null() {
+        return Err(null_pointer("java.util.Map.forEach(java.util.function.BiConsumer)", "patch"));
+    }
+    let patch = patch.settings("patch")?;
+    loop {
+        let before = herder.lead().await.and_then(|_| herder.connector(name))?;
+        let mut merged = validation::submit(before.settings.clone());
+        merged.extend(patch.clone());
+        merged.retain(|_, value| value.is_some());
+        let settings = validation::accept(herder, &merged).await?;
+        let mut lead = herder.lead().await?;
+        if herder.connector(name)?.configured_at == before.configured_at {
+            lead.write(&[connector_record(name, &settings)]).await?;
+            drop(lead);
+            return stored(herder, name, settings, Some(before)).await;
+        }
+    }
+}
+
+pub(super) async fn delete(request: &Request) -> Answer {
+    let (herder, name) = (&request.herder, request.name());
+    let mut lead = herder.lead().await?;
+    herder.connector(name)?;
+    lead.write(&deletion_records(name)).await?;
+    herder.statuses.reset_topics(name).await;
+    Ok(empty(204))
+}
+
+pub(super) async fn topics(request: &Request) -> Answer {
+    let (herder, name) = (&request.herder, request.name());
+    check_tracking(herder)?;
+    let topics = herder.connector(name).ok().and_then(|_| herder.statuses.state().topics.get(name).cloned());
+    reply(200, json!({ name: { "topics": topics.unwrap_or_default() } }))
+}
+
+pub(super) async fn reset_topics(request: &Request) -> Answer {
+    check_tracking(&request.herder)?;
+    if !request.herder.settings.config.get::<bool>("topic.tracking.allow.reset")? {
+        return Err(Refusal::new(403, "Topic tracking reset is disabled."));
+    }
+    request.herder.statuses.reset_topics(request.name()).await;
+    Ok(empty(202))
+}
+
+/// Returns the connector that the path names.
+pub(super) async fn current(request: &Request) -> Result<ConnectorState, Refusal> {
+    catch_up(&request.herder).await;
+    request.herder.connector(request.name())
+}
+
+/// Lets a client read what it has written through another worker. Without a broker, the last known state is served.
+async fn catch_up(herder: &Herder) {
+    let _ = timeout(RETRY_PAUSE * 3, herder.configs.refresh()).await;
+}
+
+pub(super) fn type_name(herder: &Herder, settings: &Settings) -> &'static str {
+    settings
+        .get("connector.class")
+        .and_then(|class| herder.plugins.connector(class.trim()))
+        .map_or("unknown", |it| it.type_name())
+}
+
+fn check_tracking(herder: &Herder) -> Result<(), Refusal> {
+    if herder.settings.tracks_topics { Ok(()) } else { Err(Refusal::new(403, "Topic tracking is disabled.")) }
+}
+
+fn initial_state(node: &Node<'_>) -> Result<Option<TargetState>, Refusal> {
+    let Some(name) = node.text()? else { return Ok(None) };
+    let class = format!("{ENTITIES}.CreateConnectorRequest");
+    let problem = format!("No enum constant {class}.InitialState.{}", name.to_uppercase());
+    let refusal =
+        || node.refuse(&format!("Cannot construct instance of `{class}$InitialState`, problem: {problem}"));
+    TargetState::from_initial_state(&name).map(Some).ok_or_else(refusal)
+}
+
+async fn store(
+    herder: &Herder,
+    name: &str,
+    mut submitted: Submitted,
+    initial: Option<TargetState>,
+    may_replace: bool,
+) -> Answer {
+    let own = submitted.entry("name".to_owned()).or_default().get_or_insert_with(|| name.to_owned());
+    if own != name {
+        let message =
+            format!("Connector name configuration ({own}) doesn't match connector name in the URL ({name})");
+        return Err(Refusal::new(400, message));
+    }
+    let before = herder.put_connector(name, &submitted, initial, may_replace).await?;
+    stored(herder, name, validation::without_nulls(&submitted), before).await
+}
+
+/// A distributed worker answers with the tasks from before the change, a standalone one waits for the new ones.
+async fn stored(herder: &Herder, name: &str, settings: Settings, before: Option<ConnectorState>) -> Answer {
+    let is_new = before.is_none();
+    let mut shown = before.unwrap_or_default();
+    shown.settings = settings;
+    if herder.settings.is_standalone {
+        herder.wait_for_tasks(name).await;
+        shown = herder.connector(name)?;
+    }
+    let mut response = reply(if is_new { 201 } else { 200 }, info(herder, name, &shown))?;
+    if is_new {
+        set_header(&mut response, "location", &path::location(name));
+    }
+    Ok(response)
+}
+
+fn info(herder: &Herder, name: &str, connector: &ConnectorState) -> Value {
+    let tasks: Value =
+        (0..connector.tasks.len()).map(|task| json!({ "connector": name, "task": task })).collect();
+    json!({ "name": name, "config": connector.settings, "tasks": tasks, "type": type_name(herder, &connector.settings) })
+}

@@ -1,0 +1,121 @@
+//! The sockets of `listeners` and `admin.listeners`, and the address that the worker advertises.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use axum::handler::HandlerWithoutStateExt;
+use tokio::net::TcpListener;
+
+use super::{Api, Guard, ResponseHeaders};
+use crate::background::Background;
+use crate::config::Config;
+use crate::herder::Herder;
+use crate::{Context, Error};
+
+/// Bound sockets. Connections wait in their backlog until the worker has started.
+pub(crate) struct Listeners {
+    regular: Vec<Listener>,
+    /// `None` if the regular listeners serve `/admin` too.
+    admin: Option<Vec<Listener>>,
+    pub(crate) advertised_scheme: &'static str,
+    advertised_host: String,
+    advertised_port: u16,
+}
+
+struct Listener {
+    scheme: &'static str,
+    host: String,
+    address: SocketAddr,
+    socket: TcpListener,
+}
+
+impl Listeners {
+    pub(crate) async fn bind(config: &Config) -> Result<Self, Error> {
+        let regular = bind_all(config, "listeners").await?;
+        let has_admin = config.settings().contains_key("admin.listeners");
+        let admin = if has_admin { Some(bind_all(config, "admin.listeners").await?) } else { None };
+        let scheme: Option<String> = config.get("rest.advertised.listener")?;
+        let candidates = regular
+            .iter()
+            .filter(|it| scheme.as_ref().is_none_or(|scheme| scheme.eq_ignore_ascii_case(it.scheme)));
+        let advertised = candidates
+            .min_by_key(|it| it.scheme)
+            .ok_or_else(|| Error::config("listeners has none to advertise; see rest.advertised.listener"))?;
+        let advertised_host = match config.get("rest.advertised.host.name")? {
+            Some(host) => host,
+            None if advertised.address.ip().is_unspecified() => {
+                rustix::system::uname().nodename().to_string_lossy().into_owned()
+            }
+            None => advertised.host.clone(),
+        };
+        let advertised_port =
+            config.get::<Option<_>>("rest.advertised.port")?.unwrap_or(advertised.address.port());
+        Ok(Self { advertised_scheme: advertised.scheme, advertised_host, advertised_port, regular, admin })
+    }
+
+    pub(crate) fn worker_id(&self) -> String {
+        format!("{}:{}", self.advertised_host, self.advertised_port)
+    }
+
+    pub(crate) fn admin_url(&self) -> Option<String> {
+        self.admin
+            .as_ref()
+            .unwrap_or(&self.regular)
+            .first()
+            .map(|it| format!("{}://{}", it.scheme, it.address))
+    }
+
+    pub(crate) fn serve(self, herder: &Arc<Herder>) -> Result<Vec<Background>, Error> {
+        let config = &herder.settings.config;
+        let (regular_count, is_combined) = (self.regular.len(), self.admin.is_none());
+        let mut servers = Vec::new();
+        for (index, listener) in self.regular.into_iter().chain(self.admin.into_iter().flatten()).enumerate()
+        {
+            let is_regular = index < regular_count;
+            let api = Arc::new(Api {
+                herder: Arc::clone(herder),
+                scheme: listener.scheme,
+                serves_connectors: is_regular,
+                serves_admin: is_combined || !is_regular,
+                guard: Guard::new(
+                    config,
+                    [&listener.host, &self.advertised_host],
+                    listener.address.ip().is_loopback(),
+                )?,
+                headers: if is_regular { ResponseHeaders::new(config)? } else { ResponseHeaders::default() },
+            });
+            let service = (move |request| api.serve(request)).into_make_service();
+            let cancelled = Arc::clone(herder).cancelled();
+            servers.push(Background::spawn(Box::pin(async move {
+                // It never fails: errors of accepting are retried.
+                let _ = axum::serve(listener.socket, service).with_graceful_shutdown(cancelled).await;
+            })));
+        }
+        Ok(servers)
+    }
+}
+
+async fn bind_all(config: &Config, setting: &str) -> Result<Vec<Listener>, Error> {
+    let mut listeners = Vec::new();
+    for url in config.get::<Vec<String>>(setting)? {
+        let (scheme, host, port) = parse(&url).ok_or_else(|| {
+            Error::invalid_value(setting, &url, "write http://HOST:PORT or https://HOST:PORT")
+        })?;
+        let interface = if host.is_empty() { "0.0.0.0" } else { host.trim_matches(['[', ']']) };
+        let socket = TcpListener::bind((interface, port))
+            .await
+            .context(format!("Cannot listen on {url} ({setting})"))?;
+        listeners.push(Listener { scheme, host: host.to_owned(), address: socket.local_addr()?, socket });
+    }
+    Ok(listeners)
+}
+
+fn parse(url: &str) -> Option<(&'static str, &str, u16)> {
+    let (scheme, authority) = url.trim_end_matches('/').split_once("://")?;
+    let (host, port) = authority.rsplit_once(':')?;
+    Some((["http"].into_iter().find(|it| it.eq_ignore_ascii_case(scheme))?, host, port.parse().ok()?))
+}
+
+pub(crate) fn peer_client(_config: &Config) -> Result<reqwest::ClientBuilder, Error> {
+    Ok(klamm_net::http::client_builder())
+}

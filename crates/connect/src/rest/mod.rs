@@ -1,0 +1,208 @@
+//! Kafka Connect's REST API.
+//!
+//! A request passes the [`guard`], is looked up in [`routes`], and is forwarded if only another worker can answer it.
+
+mod body;
+mod client;
+mod connectors;
+mod guard;
+mod lifecycle;
+mod listeners;
+mod offsets;
+mod path;
+mod plugins;
+mod response_headers;
+mod routes;
+mod worker;
+
+use std::sync::Arc;
+
+use axum::body::{Body, Bytes, to_bytes};
+use axum::http::request::Parts;
+use axum::http::{HeaderValue, StatusCode, header};
+use axum::response::Response;
+use serde_json::{Value, json};
+use tokio::time::timeout;
+
+use self::body::Node;
+pub use self::client::RestClient;
+use self::guard::Guard;
+pub(crate) use self::listeners::{Listeners, peer_client};
+use self::response_headers::ResponseHeaders;
+use crate::Context;
+use crate::herder::{ALGORITHM_HEADER, Herder, Refusal, SIGNATURE_HEADER};
+use crate::job::Job;
+use crate::limits::{BODY_BYTES_MAX, REQUEST_TIMEOUT};
+
+const JSON: &str = "application/json";
+
+type Answer = Result<Response, Refusal>;
+
+/// The API as one listener serves it.
+struct Api {
+    herder: Arc<Herder>,
+    scheme: &'static str,
+    serves_connectors: bool,
+    serves_admin: bool,
+    guard: Guard,
+    headers: ResponseHeaders,
+}
+
+struct Request {
+    herder: Arc<Herder>,
+    head: Parts,
+    /// The path's segments, decoded.
+    path: Vec<String>,
+    body: Bytes,
+}
+
+impl Api {
+    async fn serve(self: Arc<Self>, request: axum::extract::Request) -> Response {
+        let (head, body) = request.into_parts();
+        let (api, request) = (Arc::clone(&self), head.clone());
+        // A task of its own finishes the request even if the client hangs up.
+        let answering =
+            tokio::spawn(async move { timeout(REQUEST_TIMEOUT, api.answer(request, body)).await });
+        let mut response = match answering.await {
+            Ok(answered) => answered.unwrap_or_else(|_| error(500, "Request timed out")),
+            Err(panic) => error(500, &panic.to_string()),
+        };
+        if let Some(path) =
+            header_text(response.headers(), "location").and_then(|it| Some(&it[it.find("/connectors/")?..]))
+        {
+            let host = header_text(&head.headers, "host").unwrap_or(&self.herder.id);
+            let location = format!("{}://{host}{path}", self.scheme);
+            set_header(&mut response, "location", &location);
+        }
+        self.guard.add_cors_headers(&head, &mut response);
+        self.headers.apply(response.headers_mut());
+        response
+    }
+
+    async fn answer(&self, head: Parts, body: Body) -> Response {
+        let path = match path::segments(head.uri.path()) {
+            Ok(path) => path,
+            Err(problem) => return path::bad_request(&head.method, problem),
+        };
+        let is_signed = routes::is_internal(&head.method, &path) && self.herder.role.borrow().is_sessioned;
+        if let Some(refusal) = self.guard.refusal(&head, is_signed) {
+            return refusal;
+        }
+        let is_admin = path.first().is_some_and(|first| first == "admin");
+        if !(if is_admin { self.serves_admin } else { self.serves_connectors }) {
+            return routes::http_error(StatusCode::NOT_FOUND);
+        }
+        let Ok(body) = to_bytes(body, BODY_BYTES_MAX).await else {
+            return error(
+                413,
+                &format!("The request's body is incomplete or larger than {BODY_BYTES_MAX} bytes"),
+            );
+        };
+        let request = Request { herder: Arc::clone(&self.herder), head, path, body };
+        let answer = match routes::dispatch(&request).await {
+            Err(Refusal::Forward(Some(url))) => request.forward(&url).await,
+            answer => answer,
+        };
+        answer.unwrap_or_else(|refusal| match refusal {
+            Refusal::Status(status, message) => error(status, &message),
+            Refusal::Forward(_) => error(
+                409,
+                "Cannot complete request momentarily due to no known leader URL, \
+                 likely because a rebalance was underway.",
+            ),
+        })
+    }
+}
+
+impl Request {
+    /// Returns the connector or plug-in that the path names.
+    fn name(&self) -> &str {
+        &self.path[1]
+    }
+
+    /// Returns the task that the path names.
+    fn task(&self) -> Result<Job, Refusal> {
+        Ok(Job::task(self.name(), self.path[3].parse().map_err(|_| Refusal::new(404, "HTTP 404 Not Found"))?))
+    }
+
+    fn json(&self) -> Result<Node<'_>, Refusal> {
+        Node::root(&self.body)
+    }
+
+    fn header(&self, name: &str) -> Option<&str> {
+        header_text(&self.head.headers, name)
+    }
+
+    fn query(&self) -> form_urlencoded::Parse<'_> {
+        form_urlencoded::parse(self.head.uri.query().unwrap_or_default().as_bytes())
+    }
+
+    fn parameter(&self, name: &str) -> Option<String> {
+        self.query().find(|(known, _)| known == name).map(|(_, value)| value.into_owned())
+    }
+
+    /// Any value but `true` is false, as in Java.
+    fn flag(&self, name: &str) -> Option<bool> {
+        self.parameter(name).map(|value| value.eq_ignore_ascii_case("true"))
+    }
+
+    /// A request makes at most two hops: to the leader, and from there to a job's worker.
+    async fn forward(&self, worker: &str) -> Answer {
+        if self.flag("forward") == Some(false) {
+            return Err(Refusal::new(
+                409,
+                "Cannot complete request because of a conflicting operation (e.g. worker rebalance)",
+            ));
+        }
+        let query = form_urlencoded::Serializer::new(String::new())
+            .extend_pairs(self.query().filter(|(name, _)| name != "forward"))
+            .append_pair("forward", &self.flag("forward").is_none().to_string())
+            .finish();
+        let url = format!("{}{}?{query}", worker.trim_end_matches('/'), self.head.uri.path());
+        let mut request = self.herder.http()?.request(self.head.method.clone(), url).body(self.body.clone());
+        for name in ["content-type", "authorization", SIGNATURE_HEADER, ALGORITHM_HEADER] {
+            request =
+                self.header(name).into_iter().fold(request, |request, value| request.header(name, value));
+        }
+        const FAILED: &str = "IO Error trying to forward REST request";
+        let answer = request.send().await.context(FAILED)?;
+        let mut response = empty(answer.status().as_u16());
+        for name in [header::CONTENT_TYPE, header::LOCATION] {
+            response
+                .headers_mut()
+                .extend(answer.headers().get(&name).map(|value| (name.clone(), value.clone())));
+        }
+        *response.body_mut() = answer.bytes().await.context(FAILED)?.into();
+        Ok(response)
+    }
+}
+
+fn header_text<'a>(headers: &'a header::HeaderMap, name: &str) -> Option<&'a str> {
+    headers.get(name).map(|value| value.to_str().unwrap_or("?"))
+}
+
+fn set_header(response: &mut Response, name: &'static str, value: &str) {
+    if let Ok(value) = HeaderValue::from_str(value) {
+        response.headers_mut().insert(name, value);
+    }
+}
+
+fn empty(status: u16) -> Response {
+    let mut response = Response::default();
+    *response.status_mut() = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    response
+}
+
+fn text(status: u16, content_type: &str, body: String) -> Response {
+    let mut response = empty(status).map(|_| body.into());
+    set_header(&mut response, "content-type", content_type);
+    response
+}
+
+fn reply(status: u16, body: Value) -> Answer {
+    Ok(text(status, JSON, body.to_string()))
+}
+
+fn error(status: u16, message: &str) -> Response {
+    text(status, JSON, json!({ "error_code": status, "message": message }).to_string())
+}

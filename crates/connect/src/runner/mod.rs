@@ -1,0 +1,224 @@
+//! Runs one connector or task: reports its status, and starts it again with back-off when it fails or panics.
+
+mod connector;
+mod dead_letters;
+mod pipeline;
+mod sink;
+mod sink_batch;
+mod source;
+mod source_writer;
+mod tolerance;
+mod topic_creation;
+
+use std::any::Any;
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+
+use futures_util::FutureExt;
+use futures_util::future::select;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+
+pub(crate) use self::pipeline::check_worker_converters;
+pub(crate) use self::tolerance::Tolerance;
+use crate::Error;
+use crate::background::Background;
+use crate::config::{Config, Settings};
+use crate::herder::Herder;
+use crate::job::Job;
+use crate::limits::TRACE_BYTES_MAX;
+use crate::metrics::{Counter, Counters};
+use crate::plugins::PluginKind;
+use crate::store::config_state::{ConfigState, TargetState};
+use crate::store::statuses::{State, Status};
+
+/// The state that a job is to be in; `None` ends it.
+type Order = Option<TargetState>;
+
+/// The herder's side of a running job.
+pub(crate) struct Runner {
+    /// Records of the config topic before this offset have been acted on.
+    pub(crate) config_offset: i64,
+    pub(crate) state: watch::Receiver<State>,
+    orders: watch::Sender<Order>,
+    task: Background,
+}
+
+impl Runner {
+    /// Starts a job that `configs` has.
+    pub(crate) fn start(herder: &Arc<Herder>, job: &Job, configs: &ConfigState) -> Self {
+        let connector = &configs.connectors[&job.connector];
+        let orders = watch::Sender::new(Some(configs.target(&job.connector)));
+        let (reports, state) = watch::channel(State::Unassigned);
+        let run = Run {
+            herder: Arc::clone(herder),
+            job: job.clone(),
+            connector_settings: if job.task.is_some() { &connector.applied } else { &connector.settings }
+                .clone(),
+            task_settings: job.task.map(|task| connector.tasks[task as usize].clone()).unwrap_or_default(),
+            config_offset: configs.offset,
+            counters: herder.metrics.register(job),
+            orders: orders.subscribe(),
+            reports,
+            trace: None,
+            version: None,
+        };
+        let running = select(Arc::clone(herder).cancelled().boxed(), run.supervise().boxed());
+        Self {
+            config_offset: configs.offset,
+            state,
+            orders,
+            task: Background::spawn(running.map(drop).boxed()),
+        }
+    }
+
+    pub(crate) fn order(&self, order: Order) {
+        self.orders.send_if_modified(|known| std::mem::replace(known, order) != order);
+    }
+
+    /// Waits for the job to end. Dropping the future cancels the job.
+    pub(crate) async fn ended(self) {
+        self.task.join().await;
+    }
+}
+
+/// The job's own side.
+struct Run {
+    herder: Arc<Herder>,
+    job: Job,
+    /// As stored. Variables are resolved at each attempt, so a corrected secret is picked up.
+    connector_settings: Settings,
+    task_settings: Settings,
+    config_offset: i64,
+    counters: Arc<Counters>,
+    orders: watch::Receiver<Order>,
+    reports: watch::Sender<State>,
+    trace: Option<String>,
+    version: Option<String>,
+}
+
+impl Run {
+    async fn supervise(mut self) {
+        let policy = self.herder.settings.restart;
+        let mut backoff = policy;
+        while self.order().is_some() {
+            let began = Instant::now();
+            self.counters.add(Counter::Starts, 1);
+            let attempt = AssertUnwindSafe(self.attempt()).catch_unwind().await;
+            let Err(error) = attempt.unwrap_or_else(|panic| Err(panicked(&*panic))) else { return };
+            self.counters.add(Counter::Failures, 1);
+            self.report(State::Failed, Some(&error)).await;
+            if policy.is_some_and(|policy| began.elapsed() > policy.max) {
+                backoff = policy;
+            }
+            let pause = backoff.as_mut().map(|backoff| backoff.next());
+            let next =
+                pause.map_or("waits for a restart".to_owned(), |pause| format!("restarts in {pause:?}"));
+            tracing::error!("{} {} failed and {next}: {error}", self.job.kind(), self.job);
+            let failed_under = self.order();
+            tokio::select! {
+                () = sleep(pause.unwrap_or_default()), if pause.is_some() => {}
+                _ = self.orders.wait_for(|order| order.is_none_or(|it| it == TargetState::Stopped && *order != failed_under)) => {}
+            }
+        }
+    }
+
+    async fn attempt(&mut self) -> Result<(), Error> {
+        let herder = Arc::clone(&self.herder);
+        let (plugin, config) = herder.configure(&self.connector_settings)?;
+        let version = Some(plugin.plugin_version().to_owned());
+        if self.job.task.is_none() {
+            self.version = version;
+            return connector::run(self, plugin, &config).boxed().await;
+        }
+        let pipeline = pipeline::Pipeline::new(&herder, &config)?;
+        let tolerance =
+            Tolerance::new(self, &config, matches!(plugin.kind(), PluginKind::Sink(_))).boxed().await?;
+        self.version = version;
+        if !self.wait_until_started().await {
+            return Ok(());
+        }
+        let parts = TaskParts {
+            settings: herder.settings.resolve(&self.task_settings),
+            config,
+            pipeline,
+            tolerance: Arc::new(tolerance),
+        };
+        match plugin.kind() {
+            PluginKind::Source(factory) => source::run(self, &**factory, parts).boxed().await,
+            PluginKind::Sink(factory) => sink::run(self, &**factory, parts).boxed().await,
+            _ => Err(Error::new(format!("{} is not a connector", plugin.class()))),
+        }
+    }
+
+    fn order(&mut self) -> Order {
+        self.orders.has_changed().ok()?;
+        *self.orders.borrow_and_update()
+    }
+
+    fn task_number(&self) -> usize {
+        self.job.task.unwrap_or(0) as usize
+    }
+
+    /// Reports a pause for as long as it lasts. Returns false if the job is to end.
+    async fn wait_until_started(&mut self) -> bool {
+        loop {
+            match self.order() {
+                None => return false,
+                Some(TargetState::Started) => return true,
+                Some(TargetState::Stopped) if self.job.task.is_none() => {
+                    self.report(State::Stopped, None).await
+                }
+                Some(_) => self.report(State::Paused, None).await,
+            }
+            let _ = self.orders.changed().await;
+        }
+    }
+
+    /// Writes the status if it has changed. A running task's error is one that it is retrying.
+    async fn report(&mut self, state: State, error: Option<&Error>) {
+        let trace = error.map(trace);
+        if *self.reports.borrow() == state && self.trace == trace {
+            return;
+        }
+        self.trace.clone_from(&trace);
+        self.herder
+            .statuses
+            .put(
+                &self.job,
+                Some(Status { trace, version: self.version.clone(), ..self.herder.status(state) }),
+            )
+            .await;
+        self.reports.send_replace(state);
+    }
+
+    async fn note_topic(&self, topic: &str) {
+        if self.herder.settings.tracks_topics {
+            self.herder.statuses.note_topic(&self.job, topic).await;
+        }
+    }
+}
+
+/// The parts that source and sink tasks have in common.
+struct TaskParts {
+    /// The task's own settings.
+    settings: Settings,
+    /// The connector's settings.
+    config: Config,
+    pipeline: pipeline::Pipeline,
+    tolerance: Arc<Tolerance>,
+}
+
+fn trace(error: &Error) -> String {
+    format!("{}\n", shortened(&error.trace()))
+}
+
+fn shortened(text: &str) -> &str {
+    &text[..text.floor_char_boundary(TRACE_BYTES_MAX)]
+}
+
+fn panicked(panic: &(dyn Any + Send)) -> Error {
+    let message =
+        panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
+    Error::new(format!("The connector panicked: {}", message.unwrap_or("it gave no reason")))
+}

@@ -1,0 +1,195 @@
+//! The way of a record between a task and a topic: transforms and converters.
+
+use std::sync::Arc;
+
+use klamm_client::TopicPartition;
+
+use crate::config::{Config, Settings};
+use crate::data::SchemaAndValue;
+use crate::herder::Herder;
+use crate::record::RawRecord;
+use crate::{Converter, Error, Header, Plugin, Plugins, Predicate, Record, Transform};
+
+/// An error with the stage and the class in which it came up, in the words of dead-letter headers.
+pub(super) struct Failure {
+    pub(super) stage: &'static str,
+    pub(super) class: String,
+    pub(super) error: Error,
+}
+
+pub(super) struct Pipeline {
+    key: Conversion,
+    value: Conversion,
+    header: Conversion,
+    transforms: Vec<Transformation>,
+}
+
+/// A source record that is ready for the producer.
+pub(super) struct Encoded {
+    pub(super) topic: Arc<str>,
+    pub(super) partition: Option<i32>,
+    pub(super) raw: RawRecord,
+}
+
+impl Pipeline {
+    pub(super) fn new(herder: &Herder, config: &Config) -> Result<Self, Error> {
+        let conversion = |part: &str, stage| {
+            let is_own = config.settings().contains_key(&format!("{part}.converter"));
+            Conversion::new(
+                &herder.plugins,
+                if is_own { config } else { &herder.settings.config },
+                part,
+                stage,
+            )
+        };
+        let aliases: Vec<String> = config.get("transforms")?;
+        Ok(Self {
+            key: conversion("key", "KEY_CONVERTER")?,
+            value: conversion("value", "VALUE_CONVERTER")?,
+            header: conversion("header", "HEADER_CONVERTER")?,
+            transforms: aliases
+                .iter()
+                .map(|alias| Transformation::new(&herder.plugins, config, alias))
+                .collect::<Result<_, _>>()?,
+        })
+    }
+
+    /// Returns `None` if a transform drops the record.
+    pub(super) fn encode(&self, record: Record) -> Result<Option<Encoded>, Failure> {
+        let Some(record) = self.transform(record, None)? else { return Ok(None) };
+        let Record { topic, partition, key, value, timestamp_ms, headers } = record;
+        let mut raw = RawRecord { timestamp_ms, ..RawRecord::default() };
+        for header in headers {
+            raw.headers.push((header.key, self.header.encode(&topic, &header.value)?));
+        }
+        raw.key = self.key.encode(&topic, &key)?;
+        raw.value = self.value.encode(&topic, &value)?;
+        Ok(Some(Encoded { topic, partition, raw }))
+    }
+
+    /// Returns `None` if a transform drops the record.
+    pub(super) fn decode(
+        &self,
+        from: &TopicPartition,
+        read: &klamm_client::Record<'_>,
+    ) -> Result<Option<Record>, Failure> {
+        let mut record = Record {
+            topic: Arc::clone(&from.topic),
+            partition: Some(from.partition),
+            key: self.key.decode(&from.topic, read.key)?,
+            value: self.value.decode(&from.topic, read.value)?,
+            timestamp_ms: (read.timestamp >= 0).then_some(read.timestamp),
+            headers: Vec::new(),
+        };
+        for header in read.headers {
+            let value = self.header.decode(&from.topic, header.value)?;
+            record.headers.push(Header { key: header.key_str().into_owned(), value });
+        }
+        self.transform(record, Some(read.offset))
+    }
+
+    fn transform(&self, mut record: Record, offset: Option<i64>) -> Result<Option<Record>, Failure> {
+        for step in &self.transforms {
+            match step.apply(record, offset) {
+                Ok(Some(next)) => record = next,
+                Ok(None) => return Ok(None),
+                Err(error) => {
+                    return Err(Failure { stage: "TRANSFORMATION", class: step.class.clone(), error });
+                }
+            }
+        }
+        Ok(Some(record))
+    }
+}
+
+/// Fails if the worker's default converters are unknown or misconfigured.
+pub(crate) fn check_worker_converters(plugins: &Plugins, worker: &Config) -> Result<(), Error> {
+    ["key", "value", "header"]
+        .into_iter()
+        .try_for_each(|part| Conversion::new(plugins, worker, part, part).map(drop))
+}
+
+struct Conversion {
+    stage: &'static str,
+    class: String,
+    converter: Arc<dyn Converter>,
+}
+
+impl Conversion {
+    fn new(plugins: &Plugins, config: &Config, part: &str, stage: &'static str) -> Result<Self, Error> {
+        let plugin = named_by(plugins, config, &format!("{part}.converter"))?;
+        let mut settings = config.with_prefix(&format!("{part}.converter."));
+        settings.insert("converter.type".to_owned(), part.to_owned());
+        Ok(Self {
+            stage,
+            class: plugin.class().to_owned(),
+            converter: plugin.new_converter(settings, part == "key")?,
+        })
+    }
+
+    fn encode(&self, topic: &str, data: &SchemaAndValue) -> Result<Option<Vec<u8>>, Failure> {
+        self.converter.encode(topic, data).map_err(|error| self.failure(error))
+    }
+
+    fn decode(&self, topic: &str, bytes: Option<&[u8]>) -> Result<SchemaAndValue, Failure> {
+        self.converter.decode(topic, bytes).map_err(|error| self.failure(error))
+    }
+
+    fn failure(&self, error: Error) -> Failure {
+        Failure { stage: self.stage, class: self.class.clone(), error }
+    }
+}
+
+struct Transformation {
+    class: String,
+    transform: Arc<dyn Transform>,
+    predicate: Option<Arc<dyn Predicate>>,
+    is_negated: bool,
+}
+
+impl Transformation {
+    fn new(plugins: &Plugins, config: &Config, alias: &str) -> Result<Self, Error> {
+        let plugin = named_by(plugins, config, &format!("transforms.{alias}.type"))?;
+        let mut settings: Settings = config.with_prefix(&format!("transforms.{alias}."));
+        let predicate = settings.remove("predicate").map(|name| predicate(plugins, config, name.trim()));
+        Ok(Self {
+            class: plugin.class().to_owned(),
+            is_negated: settings.remove("negate").is_some_and(|it| it.trim().eq_ignore_ascii_case("true")),
+            transform: plugin.new_transform(settings).map_err(wrapped)?,
+            predicate: predicate.transpose().map_err(wrapped)?,
+        })
+    }
+
+    fn apply(&self, record: Record, offset: Option<i64>) -> Result<Option<Record>, Error> {
+        match &self.predicate {
+            Some(predicate) if predicate.test(&record)? == self.is_negated => Ok(Some(record)),
+            _ => self.transform.apply(record, offset),
+        }
+    }
+}
+
+fn predicate(plugins: &Plugins, config: &Config, alias: &str) -> Result<Arc<dyn Predicate>, Error> {
+    if !config.get::<Vec<String>>("predicates")?.iter().any(|it| it == alias) {
+        let advice = Error::config(format!(
+            "A transform uses predicate '{alias}'; add it to the setting 'predicates'"
+        ));
+        return Err(wrapped(
+            Error::config(format!("Unknown configuration 'predicates.{alias}.plugin.version'"))
+                .caused_by(advice),
+        ));
+    }
+    named_by(plugins, config, &format!("predicates.{alias}.type"))?
+        .new_predicate(config.with_prefix(&format!("predicates.{alias}.")))
+}
+
+/// Wraps an error as Java does when it is given no message.
+fn wrapped(error: Error) -> Error {
+    Error::new(format!("{}: {}", error.class(), error.message())).caused_by(error)
+}
+
+fn named_by<'a>(plugins: &'a Plugins, config: &Config, setting: &str) -> Result<&'a Plugin, Error> {
+    let class: String = config.get(setting)?;
+    plugins
+        .any(&class)
+        .ok_or_else(|| Error::invalid_value(setting, &class, format!("Class {class} could not be found.")))
+}

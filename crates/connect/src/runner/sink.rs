@@ -1,0 +1,291 @@
+//! Runs a sink task.
+//!
+//! An offset is committed only if `put` has accepted all records before it and `pre_commit` has returned it. While the task
+//! is paused or retries a `put`, its partitions are paused and the consumer is still polled, so it stays in its group.
+
+use std::collections::BTreeSet;
+use std::mem::take;
+use std::sync::Arc;
+
+use klamm_client::{ConsumeError, Consumer, Event, GroupOffset, StartAt, TopicPartition};
+use regex::Regex;
+use tokio::time::{Instant, sleep_until, timeout};
+
+use super::sink_batch::SinkBatch;
+use super::{Run, TaskParts};
+use crate::config::Config;
+use crate::limits::{IDLE_PUT_INTERVAL, TOPIC_DISCOVERY_INTERVAL};
+use crate::metrics::Counter;
+use crate::plugins::{SinkFactory, SinkTaskHandle};
+use crate::store::config_state::TargetState;
+use crate::store::statuses::State;
+use crate::time::Backoff;
+use crate::transforms::patterns::whole;
+use crate::{Context, ErrantRecordReporter, Error, Offsets, SinkTaskContext};
+
+struct Sink<'a> {
+    run: &'a mut Run,
+    task: Box<dyn SinkTaskHandle>,
+    context: SinkTaskContext,
+    consumer: Consumer,
+    discovery: Option<Discovery>,
+    batch: SinkBatch,
+    /// The offsets behind the records that `put` has accepted.
+    accepted: Offsets,
+    /// Partitions that are paused in the consumer.
+    paused: BTreeSet<TopicPartition>,
+    /// The error of a `put` that is repeated at `put_due`.
+    retrying: Option<Error>,
+    backoff: Backoff,
+    put_due: Instant,
+    commit_due: Instant,
+}
+
+/// A subscription by `topics.regex`.
+struct Discovery {
+    pattern: Regex,
+    topics: Vec<Arc<str>>,
+    due: Instant,
+}
+
+pub(super) async fn run(run: &mut Run, factory: &dyn SinkFactory, parts: TaskParts) -> Result<(), Error> {
+    let TaskParts { settings, config, pipeline, tolerance } = parts;
+    let reporter = tolerance.has_reporter().then(|| ErrantRecordReporter::new(Arc::clone(&tolerance)));
+    let context = SinkTaskContext::new(&run.job.connector, run.task_number(), reporter);
+    let clients = run.herder.clients(Some(&config));
+    let mut consumer = clients.consumer_config(&format!("connector-consumer-{}", run.job))?;
+    consumer.group_id = Some(clients.sink_group(&run.job.connector)?);
+    let mut sink = Sink {
+        consumer: Consumer::new(consumer).context("Failed to construct kafka consumer")?,
+        task: factory.start_task(settings, context.clone()).await?,
+        discovery: None,
+        batch: SinkBatch::new(pipeline, tolerance),
+        accepted: Offsets::new(),
+        paused: BTreeSet::new(),
+        retrying: None,
+        backoff: Backoff::default(),
+        put_due: Instant::now(),
+        commit_due: Instant::now() + run.herder.settings.flush_interval,
+        run,
+        context,
+    };
+    let ended = sink.pump(&config).await;
+    let closed = sink.revoke(&sink.context.assignment()).await;
+    sink.task.stop().await;
+    // A consumer that cannot leave its group is removed when its session expires.
+    let _ = timeout(sink.run.herder.settings.flush_timeout, sink.consumer.close()).await;
+    ended.and(closed)
+}
+
+impl Sink<'_> {
+    async fn pump(&mut self, config: &Config) -> Result<(), Error> {
+        self.subscribe(config)?;
+        while let Some(target) = self.run.order() {
+            let is_running = target == TargetState::Started;
+            self.run
+                .report(if is_running { State::Running } else { State::Paused }, self.retrying.as_ref())
+                .await;
+            self.discover().await?;
+            self.steer(!is_running || self.retrying.is_some());
+            self.consume(if is_running { self.put_due.min(self.commit_due) } else { self.commit_due })
+                .await?;
+            if is_running
+                && (Instant::now() >= self.put_due || (self.retrying.is_none() && !self.batch.is_empty()))
+            {
+                self.put().await?;
+            }
+            let is_requested = take(&mut self.context.wishes().lock().is_commit_due);
+            if is_requested || Instant::now() >= self.commit_due {
+                self.commit_or_rewind().await?;
+            }
+        }
+        Ok(())
+    }
+
+    fn subscribe(&mut self, config: &Config) -> Result<(), Error> {
+        let pattern: String = config.get("topics.regex")?;
+        if pattern.is_empty() {
+            return self
+                .consumer
+                .subscribe(config.get::<Vec<String>>("topics")?)
+                .context("Failed to subscribe");
+        }
+        let pattern = whole(&pattern)?;
+        self.discovery = Some(Discovery { pattern, topics: Vec::new(), due: Instant::now() });
+        Ok(())
+    }
+
+    async fn discover(&mut self) -> Result<(), Error> {
+        let Some(discovery) = self.discovery.as_mut().filter(|it| Instant::now() >= it.due) else {
+            return Ok(());
+        };
+        let listed = timeout(IDLE_PUT_INTERVAL * 4, self.consumer.admin().list_topics(false)).await;
+        discovery.due = Instant::now() + TOPIC_DISCOVERY_INTERVAL;
+        let Ok(Ok(all)) = listed else { return Ok(()) };
+        let topics: Vec<_> =
+            all.iter().map(|it| Arc::clone(&it.name)).filter(|it| discovery.pattern.is_match(it)).collect();
+        if topics == discovery.topics {
+            return Ok(());
+        }
+        discovery.topics.clone_from(&topics);
+        if topics.is_empty() {
+            self.revoke(&self.context.assignment()).await?;
+        }
+        self.consumer.subscribe(topics).context("Failed to subscribe")
+    }
+
+    /// Waits for an event, and adds the records that have come with it to the batch.
+    async fn consume(&mut self, until: Instant) -> Result<(), Error> {
+        let mut next = tokio::select! {
+            biased;
+            _ = self.run.orders.changed() => None,
+            event = self.consumer.next() => Some(event),
+            () = sleep_until(until) => None,
+        };
+        while let Some(event) = next.take() {
+            match event {
+                Ok(Event::Records(records)) => {
+                    self.batch.push(records);
+                    next = if self.batch.is_full() { None } else { self.consumer.try_next() };
+                }
+                Ok(Event::Assigned(partitions)) => self.open(&partitions).await?,
+                Ok(Event::Revoked(partitions)) => self.revoke(&partitions).await?,
+                Ok(Event::Lost(partitions)) => self.close(&partitions).await?,
+                Ok(Event::EndOfPartition { .. }) => {}
+                Err(error @ ConsumeError::PollTimeout { .. }) => {
+                    tracing::warn!("task {}: {error}", self.run.job)
+                }
+                Err(error) => return Err(error).context("Failed to consume"),
+            }
+        }
+        Ok(())
+    }
+
+    /// Carries out the task's seeks and pauses. The consumer refuses those of partitions that it has just lost.
+    fn steer(&mut self, is_held: bool) {
+        self.seek();
+        let wishes = self.context.wishes().lock();
+        let wanted = if is_held { wishes.assignment.clone() } else { &wishes.pause & &wishes.assignment };
+        for partition in wanted.symmetric_difference(&self.paused) {
+            let one = std::slice::from_ref(partition);
+            let _ =
+                if wanted.contains(partition) { self.consumer.pause(one) } else { self.consumer.resume(one) };
+        }
+        self.paused = wanted;
+    }
+
+    fn seek(&mut self) {
+        for (partition, offset) in take(&mut self.context.wishes().lock().seek) {
+            if self.consumer.seek(&partition, StartAt::Offset(offset)).is_ok() {
+                self.batch.forget(&partition);
+                self.accepted.insert(partition, offset);
+            }
+        }
+    }
+
+    async fn put(&mut self) -> Result<(), Error> {
+        let (records, read) = self.batch.decode().await?;
+        let sent = records.len();
+        let pause = match self.task.put(records).await {
+            Ok(()) => {
+                self.run.counters.add(Counter::Read, read);
+                self.run.counters.add(Counter::Sent, sent);
+                self.note_accepted().await;
+                (self.retrying, self.backoff) = (None, Backoff::default());
+                IDLE_PUT_INTERVAL
+            }
+            Err(error) if error.is_retriable() => {
+                tracing::warn!("task {} retries: {error}", self.run.job);
+                self.run.counters.add(Counter::Retries, 1);
+                self.retrying = Some(error);
+                self.context.wishes().lock().retry_after.take().unwrap_or_else(|| self.backoff.next())
+            }
+            Err(error) => {
+                return Err(
+                    Error::new("Exiting WorkerSinkTask due to unrecoverable exception.").caused_by(error)
+                );
+            }
+        };
+        self.put_due = Instant::now() + pause;
+        Ok(())
+    }
+
+    async fn note_accepted(&mut self) {
+        for (partition, offset) in self.batch.accepted() {
+            self.run.note_topic(&partition.topic).await;
+            self.accepted.insert(partition, offset);
+        }
+        let lags =
+            self.accepted.iter().filter_map(|(it, offset)| Some(self.consumer.high_watermark(it)? - offset));
+        self.run.counters.set(Counter::Lag, lags.max().unwrap_or(0).max(0) as usize);
+    }
+
+    async fn commit(&mut self) -> Result<(), Error> {
+        self.seek();
+        if self.accepted.is_empty() {
+            return Ok(());
+        }
+        // After a failed flush, no accepted record may count as written.
+        let mut offsets =
+            self.task.pre_commit(self.accepted.clone()).await.inspect_err(|_| self.accepted.clear())?;
+        offsets.retain(|partition, offset| {
+            self.accepted.get(partition).is_some_and(|accepted| *offset <= *accepted)
+        });
+        let offsets =
+            offsets.into_iter().map(|(partition, offset)| (partition, GroupOffset::new(offset))).collect();
+        let committed =
+            timeout(self.run.herder.settings.flush_timeout, self.consumer.commit_offsets(&offsets)).await;
+        match committed
+            .context("offset.flush.timeout.ms is over")
+            .and_then(|it| it.context("the commit was refused"))
+        {
+            Ok(()) => self.run.counters.add(Counter::Commits, 1),
+            Err(error) => {
+                tracing::warn!("task {} could not commit its offsets: {error}", self.run.job);
+                self.run.counters.add(Counter::CommitFailures, 1);
+            }
+        }
+        Ok(())
+    }
+
+    /// After a retriable failure, all records since the last commit are consumed again.
+    async fn commit_or_rewind(&mut self) -> Result<(), Error> {
+        let committed = self.commit().await;
+        self.commit_due = Instant::now() + self.run.herder.settings.flush_interval;
+        let error = match committed {
+            Err(error) if error.is_retriable() => error,
+            other => return other,
+        };
+        tracing::warn!("task {} rewinds to its committed offsets: {error}", self.run.job);
+        self.run.counters.add(Counter::CommitFailures, 1);
+        let partitions = self.context.assignment();
+        self.close(&partitions).await?;
+        for partition in &partitions {
+            let _ = self.consumer.seek(partition, StartAt::Committed);
+        }
+        (self.retrying, self.put_due) = (Some(error), Instant::now() + self.backoff.next());
+        self.open(&partitions).await
+    }
+
+    async fn open(&mut self, partitions: &[TopicPartition]) -> Result<(), Error> {
+        self.context.wishes().lock().assignment.extend(partitions.iter().cloned());
+        self.run.counters.set(Counter::Partitions, self.context.assignment().len());
+        self.task.open(partitions).await
+    }
+
+    async fn revoke(&mut self, partitions: &[TopicPartition]) -> Result<(), Error> {
+        let committed = self.commit().await;
+        committed.and(self.close(partitions).await)
+    }
+
+    async fn close(&mut self, partitions: &[TopicPartition]) -> Result<(), Error> {
+        for partition in partitions {
+            self.batch.forget(partition);
+            self.accepted.remove(partition);
+            self.paused.remove(partition);
+            self.context.wishes().lock().assignment.remove(partition);
+        }
+        self.run.counters.set(Counter::Partitions, self.context.assignment().len());
+        self.task.close(partitions).await
+    }
+}

@@ -1,0 +1,110 @@
+//! Consumed records that a sink task has not accepted yet.
+//!
+//! They are kept as bytes and decoded again for a retry, so the usual case copies nothing.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use klamm_client::{Records, TopicPartition};
+use klamm_records::TimestampType;
+
+use super::Tolerance;
+use super::dead_letters::Letter;
+use super::pipeline::{Failure, Pipeline};
+use crate::limits::PUT_BYTES;
+use crate::record::RawRecord;
+use crate::{Error, Offsets, Record, SinkRecord};
+
+pub(super) struct SinkBatch {
+    pipeline: Pipeline,
+    tolerance: Arc<Tolerance>,
+    pending: Vec<Records>,
+    bytes: usize,
+    /// Records that must not go to the dead-letter queue a second time.
+    skipped: BTreeSet<(TopicPartition, i64)>,
+}
+
+impl SinkBatch {
+    pub(super) fn new(pipeline: Pipeline, tolerance: Arc<Tolerance>) -> Self {
+        Self { pipeline, tolerance, pending: Vec::new(), bytes: 0, skipped: BTreeSet::new() }
+    }
+
+    pub(super) fn push(&mut self, records: Records) {
+        self.bytes += records.size();
+        self.pending.push(records);
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.pending.is_empty()
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.bytes >= PUT_BYTES
+    }
+
+    pub(super) fn forget(&mut self, partition: &TopicPartition) {
+        self.pending.retain(|records| records.partition() != partition);
+    }
+
+    /// Empties the batch, and returns the offsets behind its records.
+    pub(super) fn accepted(&mut self) -> Offsets {
+        self.bytes = 0;
+        self.skipped.clear();
+        self.pending.drain(..).map(|records| (records.partition().clone(), records.next_offset())).collect()
+    }
+
+    /// Returns the records for `put`, and how many were read. The others are dropped or safe in the dead-letter queue.
+    pub(super) async fn decode(&mut self) -> Result<(Vec<SinkRecord>, usize), Error> {
+        let (mut decoded, mut count) = (Vec::new(), 0);
+        for records in &self.pending {
+            let from = records.partition();
+            let is_log_append_time =
+                records.header().attributes.timestamp_type() == TimestampType::LogAppendTime;
+            for read in records {
+                let read =
+                    read.map_err(|error| Error::new(format!("{from} holds a damaged record: {error}")))?;
+                count += 1;
+                let record = match self.pipeline.decode(from, &read) {
+                    Ok(record) => record,
+                    Err(_) if self.skipped.contains(&(from.clone(), read.offset)) => None,
+                    Err(failure) => {
+                        let recovered = self.recover(failure, from, &read).await?;
+                        self.skipped.extend(recovered.is_none().then(|| (from.clone(), read.offset)));
+                        recovered
+                    }
+                };
+                let Some(record) = record else { continue };
+                decoded.push(SinkRecord {
+                    record,
+                    offset: read.offset,
+                    original_topic: Arc::clone(&from.topic),
+                    original_partition: from.partition,
+                    is_log_append_time,
+                    raw: self.tolerance.has_reporter().then(|| Arc::new(RawRecord::copy_of(&read))),
+                });
+            }
+        }
+        self.tolerance.flush().await?;
+        Ok((decoded, count))
+    }
+
+    async fn recover(
+        &self,
+        failure: Failure,
+        from: &TopicPartition,
+        read: &klamm_client::Record<'_>,
+    ) -> Result<Option<Record>, Error> {
+        match self.tolerance.retry(failure, &|| self.pipeline.decode(from, read)).await {
+            Ok(record) => Ok(record),
+            Err(failure) => {
+                let letter = Letter {
+                    topic: &from.topic,
+                    partition: from.partition,
+                    offset: read.offset,
+                    raw: &RawRecord::copy_of(read),
+                };
+                self.tolerance.skip_consumed(failure, letter).await.map(|()| None)
+            }
+        }
+    }
+}

@@ -1,0 +1,255 @@
+//! Runs a source task.
+//!
+//! At least once: an offset is stored only after its record and all records before it are acknowledged.
+//!
+//! Exactly once (KIP-618): records and offsets go into one transaction. A task reads its offsets only after the leader has
+//! fenced the connector's earlier tasks and its own producer has fenced its predecessor.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use futures_util::future::OptionFuture;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use super::source_writer::{LatestOffsets, SourceWriter};
+use super::topic_creation::TopicCreation;
+use super::{Run, TaskParts};
+use crate::clients::OwnedProducer;
+use crate::config::Config;
+use crate::limits::{IN_FLIGHT_RECORDS_MAX, TRANSACTION_RECORDS_MAX};
+use crate::metrics::Counter;
+use crate::plugins::{SourceFactory, SourceTaskHandle};
+use crate::source::Boundary;
+use crate::store::config_state::TargetState;
+use crate::store::offsets::ConnectorOffsets;
+use crate::store::statuses::State;
+use crate::time::Backoff;
+use crate::{Context, Error, SourceRecord, SourceTaskContext, TransactionContext};
+
+/// Keeps a task that returns nothing at once from using a whole core.
+const EMPTY_POLL_PAUSE: Duration = Duration::from_millis(1);
+
+/// `transaction.boundary`, if there are transactions.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Transactions {
+    None,
+    PerPoll,
+    PerInterval,
+    ByConnector,
+}
+
+struct Source<'a> {
+    run: &'a mut Run,
+    task: Box<dyn SourceTaskHandle>,
+    writer: SourceWriter,
+    offsets: ConnectorOffsets,
+    transactions: Transactions,
+    boundaries: TransactionContext,
+    /// Offsets that may be stored and are not yet.
+    acknowledged: LatestOffsets,
+    /// Whether records were sent since the last commit. With transactions, one is open then.
+    has_uncommitted: bool,
+    commit_interval: Duration,
+    commit_due: Instant,
+    backoff: Backoff,
+}
+
+pub(super) async fn run(run: &mut Run, factory: &dyn SourceFactory, parts: TaskParts) -> Result<(), Error> {
+    let TaskParts { settings, config, pipeline, tolerance } = parts;
+    let (transactions, commit_interval) = commit_policy(run, &config)?;
+    let topics = TopicCreation::new(run, &config)?;
+    let Some(producer) = producer(run, &config).await? else { return Ok(()) };
+    let offsets = run.herder.source_offsets(&run.job.connector, &config).await?;
+    let boundaries = TransactionContext::default();
+    let offered = (transactions == Transactions::ByConnector).then(|| boundaries.clone());
+    let context = SourceTaskContext::new(&run.job.connector, run.task_number(), offsets.reader(), offered);
+    let mut source = Source {
+        task: factory.start_task(settings, context).await?,
+        writer: SourceWriter { producer, pipeline, tolerance, topics, in_flight: VecDeque::new() },
+        acknowledged: LatestOffsets::default(),
+        has_uncommitted: false,
+        commit_due: Instant::now() + commit_interval,
+        backoff: Backoff::default(),
+        run,
+        offsets,
+        transactions,
+        boundaries,
+        commit_interval,
+    };
+    let ended = source.pump().await;
+    if let Err(error) = source.finish().await {
+        tracing::warn!("task {} will read its last records again: {error}", source.run.job);
+    }
+    source.task.stop().await;
+    ended
+}
+
+fn commit_policy(run: &Run, config: &Config) -> Result<(Transactions, Duration), Error> {
+    let interval = run.herder.settings.flush_interval;
+    Ok(match config.get::<String>("transaction.boundary")?.to_lowercase().as_str() {
+        _ if !run.herder.is_exactly_once() => (Transactions::None, interval),
+        "interval" => (
+            Transactions::PerInterval,
+            config.get::<Option<_>>("transaction.boundary.interval.ms")?.unwrap_or(interval),
+        ),
+        "connector" => (Transactions::ByConnector, interval),
+        _ => (Transactions::PerPoll, interval),
+    })
+}
+
+/// Returns `None` if newer tasks have replaced this one.
+async fn producer(run: &Run, config: &Config) -> Result<Option<OwnedProducer>, Error> {
+    let Run { herder, job, .. } = run;
+    let (clients, client_id) = (herder.clients(Some(config)), format!("connector-producer-{job}"));
+    if !herder.is_exactly_once() {
+        return clients.producer(&client_id, None).await.map(Some);
+    }
+    let is_current = || {
+        herder.configs.state().find(job).is_some_and(|it| !it.is_reconfigured_since(run.config_offset, job))
+    };
+    if herder.configs.state().find(job).is_some_and(|it| it.needs_fencing) {
+        herder.request_fencing(&job.connector).await.context("Failed to perform zombie fencing")?;
+    }
+    herder.configs.refresh().await?;
+    if !is_current() {
+        return Ok(None);
+    }
+    let producer = clients.producer(&client_id, Some(herder.transactional_id(job))).await?;
+    // A round of fencing for newer tasks may have passed before this producer existed.
+    herder.configs.refresh().await?;
+    Ok(is_current().then_some(producer))
+}
+
+impl Source<'_> {
+    async fn pump(&mut self) -> Result<(), Error> {
+        while self.run.wait_until_started().await {
+            self.run.report(State::Running, None).await;
+            while self.run.order() == Some(TargetState::Started) {
+                self.step().await?;
+            }
+            if self.transactions != Transactions::ByConnector {
+                self.flush().await;
+                self.commit().await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Polls once. The poll is cancelled only for an order or for records in flight, so a slow one is not starved.
+    async fn step(&mut self) -> Result<(), Error> {
+        let is_plain = self.transactions == Transactions::None;
+        let in_flight = &self.writer.in_flight;
+        let oldest =
+            OptionFuture::from(in_flight.front().filter(|_| is_plain).and_then(|it| it.delivery.clone()));
+        let is_timed = self.has_uncommitted && self.transactions != Transactions::ByConnector;
+        let polled = tokio::select! {
+            biased;
+            _ = self.run.orders.changed() => None,
+            polled = self.task.poll(), if !is_plain || in_flight.len() < IN_FLIGHT_RECORDS_MAX => Some(polled),
+            Some(_) = oldest => None,
+            () = sleep_until(self.commit_due), if is_timed => None,
+        };
+        let mut boundary = None;
+        match polled {
+            Some(Ok(records)) => {
+                self.send(records).await?;
+                boundary = self.boundaries.take();
+            }
+            Some(Err(error)) if error.is_retriable() => self.pause_after(&error).await,
+            Some(Err(error)) => return Err(error),
+            None => {}
+        }
+        if is_plain {
+            self.settle()?;
+        }
+        match boundary.or(self.is_commit_due().then_some(Boundary::Commit)) {
+            Some(Boundary::Commit) => self.commit().await,
+            Some(Boundary::Abort) => self.abort().await,
+            None => Ok(()),
+        }
+    }
+
+    async fn send(&mut self, records: Vec<SourceRecord>) -> Result<(), Error> {
+        self.backoff = Backoff::default();
+        self.run.report(State::Running, None).await;
+        if records.is_empty() {
+            sleep(EMPTY_POLL_PAUSE).await;
+            return Ok(());
+        }
+        if self.transactions != Transactions::None && !self.has_uncommitted {
+            self.writer.producer.begin_transaction().context("Failed to begin producer transaction")?;
+        }
+        self.has_uncommitted = true;
+        self.writer.send(self.run, records).await
+    }
+
+    async fn pause_after(&mut self, error: &Error) {
+        tracing::warn!("task {} polls again: {error}", self.run.job);
+        self.run.counters.add(Counter::Retries, 1);
+        self.run.report(State::Running, Some(error)).await;
+        let _ = timeout(self.backoff.next(), self.run.orders.changed()).await;
+    }
+
+    fn is_commit_due(&self) -> bool {
+        match self.transactions {
+            Transactions::PerPoll if self.has_uncommitted => true,
+            Transactions::ByConnector if self.has_uncommitted => false,
+            Transactions::PerInterval if self.writer.in_flight.len() >= TRANSACTION_RECORDS_MAX => true,
+            _ => Instant::now() >= self.commit_due,
+        }
+    }
+
+    fn settle(&mut self) -> Result<(), Error> {
+        self.writer.settle(self.run, &mut *self.task, &mut self.acknowledged)
+    }
+
+    async fn flush(&mut self) {
+        let _ = timeout(self.run.herder.settings.flush_timeout, self.writer.producer.flush()).await;
+    }
+
+    /// Stores offsets, then tells the task.
+    async fn commit(&mut self) -> Result<(), Error> {
+        if self.transactions == Transactions::None {
+            // The offsets before a refused record are stored all the same, so a restart does not repeat their records.
+            let settled = self.settle();
+            let offsets = self.acknowledged.list();
+            if !offsets.is_empty() {
+                self.offsets.commit(None, &offsets).await?;
+            }
+            settled?;
+        } else if self.has_uncommitted {
+            let mut latest = LatestOffsets::default();
+            self.writer.in_flight.iter().for_each(|it| latest.note(&it.partition, it.offset.clone()));
+            self.offsets.commit(Some(&self.writer.producer), &latest.list()).await?;
+            self.settle()?;
+        }
+        self.acknowledged = LatestOffsets::default();
+        self.has_uncommitted = !self.writer.in_flight.is_empty();
+        self.commit_due = Instant::now() + self.commit_interval;
+        self.run.counters.add(Counter::Commits, 1);
+        if let Err(error) = self.task.commit().await {
+            tracing::warn!("task {} could not tell its source about stored offsets: {error}", self.run.job);
+        }
+        Ok(())
+    }
+
+    async fn abort(&mut self) -> Result<(), Error> {
+        self.writer.in_flight.clear();
+        if std::mem::take(&mut self.has_uncommitted) {
+            self.writer.producer.abort_transaction().await.context("Failed to abort producer transaction")?;
+        }
+        Ok(())
+    }
+
+    /// Keeps what can be kept of uncommitted records, and leaves no transaction open.
+    async fn finish(&mut self) -> Result<(), Error> {
+        const LATE: &str = "offset.flush.timeout.ms is over";
+        let patience = self.run.herder.settings.flush_timeout;
+        if self.transactions == Transactions::None && self.has_uncommitted {
+            self.flush().await;
+            timeout(patience, self.commit()).await.context(LATE)?
+        } else {
+            timeout(patience, self.abort()).await.context(LATE)?
+        }
+    }
+}

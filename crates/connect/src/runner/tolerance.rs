@@ -1,0 +1,132 @@
+//! The `errors.*` settings: whether a failed record is retried, logged, sent to the dead-letter queue, or skipped.
+
+use std::fmt::Debug;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep_until};
+
+use super::Run;
+use super::dead_letters::{DeadLetters, Letter};
+use super::pipeline::Failure;
+use crate::config::Config;
+use crate::job::Job;
+use crate::metrics::{Counter, Counters};
+use crate::time::Backoff;
+use crate::{Error, SinkRecord};
+
+pub(crate) struct Tolerance {
+    job: Job,
+    counters: Arc<Counters>,
+    pub(super) tolerates: bool,
+    logs: bool,
+    logs_records: bool,
+    /// Negative for no limit.
+    retry_timeout_ms: i64,
+    backoff: Backoff,
+    pub(super) dead_letters: Option<DeadLetters>,
+}
+
+impl Tolerance {
+    pub(super) async fn new(run: &Run, config: &Config, is_sink: bool) -> Result<Self, Error> {
+        let max = Duration::from_millis(config.get::<i64>("errors.retry.delay.max.ms")?.max(1) as u64);
+        Ok(Self {
+            job: run.job.clone(),
+            counters: Arc::clone(&run.counters),
+            tolerates: config.get::<String>("errors.tolerance")? == "all",
+            logs: config.get("errors.log.enable")?,
+            logs_records: config.get("errors.log.include.messages")?,
+            retry_timeout_ms: config.get("errors.retry.timeout")?,
+            backoff: Backoff { max, ..Backoff::default() },
+            dead_letters: if is_sink { DeadLetters::open(run, config).await? } else { None },
+        })
+    }
+
+    /// Whether a failed record is needed again, for a retry or for the log.
+    pub(super) fn needs_original(&self) -> bool {
+        self.retry_timeout_ms != 0 || (self.logs && self.logs_records)
+    }
+
+    /// Whether a skipped record leaves a trace, so that a sink may skip records itself.
+    pub(super) fn has_reporter(&self) -> bool {
+        self.logs || self.dead_letters.is_some()
+    }
+
+    /// Tries again while the failure is retriable and `errors.retry.timeout` is not over.
+    pub(super) async fn retry<T>(
+        &self,
+        mut failure: Failure,
+        attempt: &(dyn Fn() -> Result<T, Failure> + Sync),
+    ) -> Result<T, Failure> {
+        let patience = u32::try_from(self.retry_timeout_ms).map(|ms| Duration::from_millis(ms.into()));
+        let deadline = patience.ok().map(|patience| Instant::now() + patience);
+        let mut backoff = self.backoff;
+        while failure.error.is_retriable() && deadline.is_none_or(|deadline| Instant::now() < deadline) {
+            let next = Instant::now() + backoff.next();
+            sleep_until(next.min(deadline.unwrap_or(next))).await;
+            self.counters.add(Counter::Retries, 1);
+            match attempt() {
+                Ok(value) => return Ok(value),
+                Err(next) => failure = next,
+            }
+        }
+        Err(failure)
+    }
+
+    /// Logs and counts a failed record. Returns `Ok` if the task may go on without it.
+    pub(super) fn skip(&self, failure: Failure, record: &dyn Debug) -> Result<(), Error> {
+        let Failure { stage, class, error } = failure;
+        self.counters.add(Counter::RecordErrors, 1);
+        if self.logs {
+            let shown = if self.logs_records { format!(" on {record:?}") } else { String::new() };
+            tracing::error!("task {}: stage {stage} with class {class} failed{shown}: {error}", self.job);
+            self.counters.add(Counter::ErrorsLogged, 1);
+        }
+        if !self.tolerates {
+            return Err(Error::new("Tolerance exceeded in error handler").caused_by(error));
+        }
+        self.counters.add(Counter::Skipped, 1);
+        Ok(())
+    }
+
+    /// The same for a consumed record, which goes to the dead-letter queue first.
+    pub(super) async fn skip_consumed(&self, failure: Failure, letter: Letter<'_>) -> Result<(), Error> {
+        if let Some(queue) = &self.dead_letters {
+            queue.send(&self.job, &failure, &letter).await?;
+            self.counters.add(Counter::DeadLetters, 1);
+        }
+        if !self.tolerates {
+            let Letter { topic, partition, offset, .. } = letter;
+            tracing::error!(
+                "task {} cannot process offset {offset} of {topic}-{partition}; errors.tolerance=all skips it",
+                self.job
+            );
+            self.flush().await?;
+        }
+        self.skip(failure, &letter)
+    }
+
+    /// Takes a record that a sink task could not write.
+    pub(crate) async fn report(&self, record: SinkRecord, error: Error) -> Result<(), Error> {
+        let failure =
+            Failure { stage: "TASK_PUT", class: "org.apache.kafka.connect.sink.SinkTask".to_owned(), error };
+        let unread = || Error::new("Only records that were given to `put` can be reported");
+        let raw = record.raw.as_deref().ok_or_else(unread)?;
+        let letter = Letter {
+            topic: &record.original_topic,
+            partition: record.original_partition,
+            offset: record.offset,
+            raw,
+        };
+        self.skip_consumed(failure, letter).await?;
+        self.flush().await
+    }
+
+    /// Waits until all dead letters are acknowledged.
+    pub(super) async fn flush(&self) -> Result<(), Error> {
+        match &self.dead_letters {
+            Some(queue) => queue.flush().await,
+            None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! The result of a validation, and its JSON: Kafka's `ConfigInfos`.
+
+use serde_json::{Value, json};
+
+use super::Submitted;
+use crate::config::{ConfigDef, ConfigValue, Kind, Setting};
+
+/// Each setting's definition, if it has one, with its value and errors.
+#[derive(Default)]
+pub(crate) struct Findings(Vec<(Option<Setting>, ConfigValue)>);
+
+impl Findings {
+    /// Validates settings against a definition. They take the place of earlier ones of the same name.
+    pub(super) fn validate(&mut self, prefix: &str, definition: &ConfigDef, settings: &Submitted) {
+        for (setting, value) in definition.settings().iter().zip(definition.validate(settings).values()) {
+            let name = format!("{prefix}{}", setting.name);
+            let entry = self.entry(&name);
+            *entry = (
+                Some(Setting { name: name.clone(), ..setting.clone() }),
+                ConfigValue { name, ..value.clone() },
+            );
+        }
+    }
+
+    pub(super) fn value(&mut self, name: &str) -> &mut ConfigValue {
+        &mut self.entry(name).1
+    }
+
+    pub(super) fn error(&mut self, name: &str, message: impl Into<String>) {
+        self.value(name).errors.push(message.into());
+    }
+
+    pub(super) fn errors(&self) -> Vec<&str> {
+        self.0.iter().flat_map(|(_, value)| &value.errors).map(String::as_str).collect()
+    }
+
+    /// Puts a variable back in the place of the secret that it resolved to.
+    pub(super) fn hide(&mut self, name: &str, variable: &str, secret: &str) {
+        for (_, found) in &mut self.0 {
+            if found.name == name {
+                found.value = Some(variable.to_owned());
+                if found.errors.iter().any(|error| error.starts_with("Invalid value")) {
+                    let problem = "the value resolved from the config provider reference failed validation";
+                    found.errors = vec![format!("Invalid value for configuration '{name}': {problem}")];
+                }
+            }
+            if !secret.is_empty() {
+                found.errors.iter_mut().for_each(|error| *error = error.replace(secret, variable));
+            }
+        }
+    }
+
+    pub(crate) fn to_json(&self, class: &str) -> Value {
+        let mut groups = Vec::new();
+        for group in self.0.iter().filter_map(|(setting, _)| setting.as_ref()?.group.as_ref()) {
+            if !groups.contains(&group) {
+                groups.push(group);
+            }
+        }
+        let config = |(setting, found): &(Option<Setting>, ConfigValue)| {
+            let value = json!({
+                "name": found.name,
+                "value": shown(setting.as_ref(), found.value.as_deref()),
+                "recommended_values": found.recommended,
+                "errors": found.errors,
+                "visible": true,
+            });
+            json!({ "definition": setting.as_ref().map(definition_json), "value": value })
+        };
+        let configs: Value = self.0.iter().map(config).collect();
+        json!({ "name": class, "error_count": self.errors().len(), "groups": groups, "configs": configs })
+    }
+
+    fn entry(&mut self, name: &str) -> &mut (Option<Setting>, ConfigValue) {
+        let index = self.0.iter().position(|(_, value)| value.name == name).unwrap_or(self.0.len());
+        if index == self.0.len() {
+            self.0.push((None, ConfigValue { name: name.to_owned(), ..ConfigValue::default() }));
+        }
+        &mut self.0[index]
+    }
+}
+
+pub(crate) fn definition_json(setting: &Setting) -> Value {
+    json!({
+        "name": setting.name,
+        "type": setting.kind.name(),
+        "required": setting.is_required,
+        "default_value": shown(Some(setting), setting.default_text()),
+        "importance": setting.importance.name(),
+        "documentation": setting.doc,
+        "group": setting.group,
+        "order_in_group": setting.order,
+        "width": setting.width.name(),
+        "display_name": setting.display_name,
+        "dependents": [],
+    })
+}
+
+fn shown<'a>(setting: Option<&Setting>, text: Option<&'a str>) -> Option<&'a str> {
+    text.map(|text| if setting.is_some_and(|it| it.kind == Kind::Password) { "[hidden]" } else { text })
+}

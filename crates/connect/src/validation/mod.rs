@@ -1,0 +1,246 @@
+//! Validates a connector's settings, and finds every error rather than the first, in Kafka Connect's words.
+
+pub(crate) mod definitions;
+mod findings;
+mod plugin_settings;
+pub(crate) mod versions;
+
+use std::collections::BTreeMap;
+
+use self::findings::Findings;
+pub(crate) use self::findings::definition_json;
+use self::versions::VersionRange;
+use crate::config::{Settings, items};
+use crate::herder::{Herder, Refusal};
+use crate::plugins::{PluginKind, PluginRole, SourceFactory};
+use crate::transforms::patterns;
+use crate::{Error, Plugin, Plugins};
+
+/// Settings as a request has them: a value may be null.
+pub(crate) type Submitted = BTreeMap<String, Option<String>>;
+
+const BAD_REQUEST: &str = "org.apache.kafka.connect.runtime.rest.errors.BadRequestException";
+const DEAD_LETTERS: &str = "errors.deadletterqueue.topic.name";
+
+/// Returns the settings to store, or all that is wrong with them.
+pub(crate) async fn accept(herder: &Herder, submitted: &Submitted) -> Result<Settings, Refusal> {
+    let refusal =
+        |error: Error| Refusal::new(if error.class() == BAD_REQUEST { 400 } else { 500 }, error.message());
+    let findings = validate(herder, submitted).await.map_err(refusal)?;
+    let errors = findings.errors();
+    if errors.is_empty() {
+        return Ok(without_nulls(submitted));
+    }
+    let message = format!(
+        "Connector configuration is invalid and contains the following {} error(s):\n{}\nYou can also find the above list of \
+         errors at the endpoint `/connector-plugins/{{connectorType}}/config/validate`",
+        errors.len(),
+        errors.join("\n")
+    );
+    Err(Refusal::new(400, message))
+}
+
+/// Fails only if the settings cannot be examined at all.
+pub(crate) async fn validate(herder: &Herder, submitted: &Submitted) -> Result<Findings, Error> {
+    let written = without_nulls(submitted);
+    let resolved = herder.settings.resolve(&written);
+    let given = submitted.keys().map(|name| (name.clone(), resolved.get(name).cloned())).collect();
+    let mut validation =
+        Validation { herder, given: &given, resolved: &resolved, findings: Findings::default() };
+    let class = validation.text("connector.class").ok_or_else(|| no_class(&written))?;
+    let plugin = find_connector(&herder.plugins, class)
+        .map_err(|error| Error::of_class(BAD_REQUEST, error.message()))?;
+    let range = VersionRange::parse(validation.text("connector.plugin.version"));
+    if let Err(problem) = range.map_err(|problem| Error::of_class(BAD_REQUEST, problem))?.check(plugin) {
+        validation.findings.validate("", &definitions::for_any_connector(plugin), &given);
+        validation.findings.error("connector.class", &problem);
+        validation.findings.error("connector.plugin.version", problem);
+    } else {
+        validation.connect_settings(plugin)?;
+        validation.own_settings(plugin).await;
+        validation.overrides(plugin);
+        validation.converters();
+    }
+    for (name, variable) in written.iter().filter(|(name, text)| resolved[*name] != **text) {
+        validation.findings.hide(name, variable, resolved[name].trim());
+    }
+    Ok(validation.findings)
+}
+
+pub(crate) fn find_connector<'a>(plugins: &'a Plugins, class: &str) -> Result<&'a Plugin, Error> {
+    plugins.connector(class).ok_or_else(|| {
+        let available: Vec<_> = plugins.iter().filter(|it| it.is_connector()).map(Plugin::class).collect();
+        Error::new(format!(
+            "Failed to find any class that implements Connector and which name matches {class}, available connectors are: {}",
+            available.join(", ")
+        ))
+    })
+}
+
+pub(crate) fn without_nulls(submitted: &Submitted) -> Settings {
+    submitted.iter().filter_map(|(name, value)| Some((name.clone(), value.clone()?))).collect()
+}
+
+pub(crate) fn submit(settings: Settings) -> Submitted {
+    settings.into_iter().map(|(name, value)| (name, Some(value))).collect()
+}
+
+fn no_class(settings: &Settings) -> Error {
+    let pairs: Vec<_> = settings.iter().map(|(name, value)| format!("{name}={value}")).collect();
+    Error::of_class(
+        BAD_REQUEST,
+        format!("Connector config {{{}}} contains no connector type", pairs.join(", ")),
+    )
+}
+
+struct Validation<'a> {
+    herder: &'a Herder,
+    /// With variables resolved.
+    given: &'a Submitted,
+    /// The same without nulls.
+    resolved: &'a Settings,
+    findings: Findings,
+}
+
+impl<'a> Validation<'a> {
+    fn text(&self, name: &str) -> Option<&'a str> {
+        self.resolved.get(name).map(|text| text.trim())
+    }
+
+    fn filled(&self, name: &str) -> Option<&'a str> {
+        self.text(name).filter(|text| !text.is_empty())
+    }
+
+    fn connect_settings(&mut self, plugin: &Plugin) -> Result<(), Error> {
+        self.findings.validate(
+            "",
+            &self.with_worker_converters(definitions::for_connector(plugin)),
+            self.given,
+        );
+        self.chain("Transforms", PluginRole::Transformation);
+        self.chain("Predicates", PluginRole::Predicate);
+        if let PluginKind::Source(factory) = plugin.kind() {
+            self.exactly_once(&**factory);
+        } else if self.given.get(DEAD_LETTERS) == Some(&None) {
+            let message = "Cannot invoke \"String.trim()\" because the return value of \
+                           \"java.util.Map.getOrDefault(Object, Object)\" is null";
+            return Err(Error::of_class("java.lang.NullPointerException", message));
+        } else {
+            self.subscription();
+            self.consumer_group();
+        }
+        for (name, _) in self.given.iter().filter(|(_, value)| value.is_none()) {
+            self.findings.error(name, "Null value can not be supplied as the configuration value.");
+        }
+        Ok(())
+    }
+
+    async fn own_settings(&mut self, plugin: &Plugin) {
+        let definition = plugin.config();
+        let mut report = definition.validate(self.given);
+        match plugin.kind() {
+            PluginKind::Source(factory) => factory.validate(self.resolved, &mut report).await,
+            PluginKind::Sink(factory) => factory.validate(self.resolved, &mut report).await,
+            _ => {}
+        }
+        self.findings.validate("", &definition, self.given);
+        for value in report.values() {
+            self.findings.value(&value.name).errors.clone_from(&value.errors);
+        }
+    }
+
+    fn exactly_once(&mut self, factory: &dyn SourceFactory) {
+        const SUPPORT: &str = "exactly.once.support";
+        const BOUNDARY: &str = "transaction.boundary";
+        if self.text(SUPPORT).is_some_and(|text| text.eq_ignore_ascii_case("required")) {
+            if !self.herder.is_exactly_once() {
+                self.findings
+                    .error(SUPPORT, "This worker does not have exactly-once source support enabled.");
+            }
+            match factory.exactly_once_support(self.resolved) {
+                Some(true) => {}
+                Some(false) => self.findings.error(SUPPORT, "The connector does not support exactly-once semantics with the provided configuration."),
+                None => self.findings.error(SUPPORT,
+                    "The connector does not implement the API required for preflight validation of exactly-once source \
+                     support. Please consult the documentation for the connector to determine whether it supports \
+                     exactly-once semantics, and then consider reconfiguring the connector to use the value \"requested\" \
+                     for this property (which will disable this preflight check and allow the connector to be created)."),
+            }
+        }
+        if self.text(BOUNDARY).is_some_and(|text| text.eq_ignore_ascii_case("connector"))
+            && !factory.can_define_transaction_boundaries(self.resolved)
+        {
+            self.findings.error(BOUNDARY,
+                "The connector does not support connector-defined transaction boundaries with the given configuration. \
+                 Please reconfigure it to use a different transaction boundary definition.");
+        }
+    }
+
+    fn subscription(&mut self) {
+        let (topics, pattern) = (self.filled("topics"), self.filled("topics.regex"));
+        for name in ["topics", "topics.regex"] {
+            match (topics, pattern) {
+                (None, None) => self.findings.error(name, "Must configure one of topics or topics.regex"),
+                (Some(_), Some(_)) => self
+                    .findings
+                    .error(name, "topics and topics.regex are mutually exclusive options, but both are set."),
+                _ => {}
+            }
+        }
+        let Some(queue) = self.filled(DEAD_LETTERS) else { return };
+        let circle =
+            |how: String| format!("The DLQ topic '{queue}' may not be {how} consumed by the connector");
+        let topics: Vec<_> = items(topics.unwrap_or_default()).collect();
+        if topics.contains(&queue) {
+            self.findings.error(
+                "topics",
+                circle(format!("included in the list of topics ('topics=[{}]')", topics.join(", "))),
+            );
+        }
+        if let Some(pattern) =
+            pattern.filter(|it| patterns::whole(it).is_ok_and(|regex| regex.is_match(queue)))
+        {
+            self.findings.error(
+                "topics.regex",
+                circle(format!("matched by the regex for the topics ('topics.regex={pattern}')")),
+            );
+        }
+    }
+
+    fn consumer_group(&mut self) {
+        const OVERRIDE: &str = "consumer.override.group.id";
+        let group = &self.herder.settings.group;
+        let (setting, whose) = match (self.text(OVERRIDE), self.text("name")) {
+            _ if self.herder.settings.is_standalone => return,
+            (Some(own), _) if own == group => (OVERRIDE, own.to_owned()),
+            (None, Some(name)) if format!("connect-{name}") == *group => {
+                ("name", format!("for sink connector named {name}"))
+            }
+            _ => return,
+        };
+        self.findings
+            .error(setting, format!("Consumer group {whose} conflicts with Connect worker group {group}"));
+    }
+
+    /// Checks the overrides of those clients that the connector will have.
+    fn overrides(&mut self, plugin: &Plugin) {
+        let has_offsets_topic =
+            self.herder.is_exactly_once() || self.filled("offsets.storage.topic").is_some();
+        let creates_topics = self.resolved.keys().any(|name| name.starts_with("topic.creation."));
+        let clients: &[&str] = match plugin.kind() {
+            PluginKind::Source(_) if !has_offsets_topic && !creates_topics => &["producer"],
+            PluginKind::Sink(_) if self.filled(DEAD_LETTERS).is_none() => &["consumer"],
+            _ => &["producer", "admin", "consumer"],
+        };
+        for (name, value) in self.resolved {
+            let Some((_, setting)) =
+                name.split_once(".override.").filter(|(client, _)| clients.contains(client))
+            else {
+                continue;
+            };
+            let found = self.findings.value(name);
+            found.value = Some(value.clone());
+            found.errors.extend(self.herder.settings.check_override(setting).err());
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! Validates the converters, transforms and predicates that a connector's settings name.
+
+use super::versions::VersionRange;
+use super::{Submitted, Validation, definitions};
+use crate::Plugin;
+use crate::config::{ConfigDef, Importance, Setting, Width, items};
+use crate::limits::ALIASES_MAX;
+use crate::plugins::PluginRole;
+
+const CONVERTERS: [(&str, PluginRole); 3] = [
+    ("header", PluginRole::HeaderConverter),
+    ("key", PluginRole::Converter),
+    ("value", PluginRole::Converter),
+];
+
+impl<'a> Validation<'a> {
+    /// Makes the worker's converters the defaults.
+    pub(super) fn with_worker_converters(&self, mut definition: ConfigDef) -> ConfigDef {
+        for (part, role) in CONVERTERS {
+            let name = format!("{part}.converter");
+            let default: String = self.herder.settings.config.get(&name).unwrap_or_default();
+            let used = self.herder.plugins.any(self.text(&name).unwrap_or(&default));
+            let class = definition
+                .setting(&name)
+                .map(|it| it.clone().default(default).recommended(self.classes(role)));
+            let version = definition.setting(&format!("{name}.plugin.version")).cloned().zip(used);
+            let version = version.map(|(setting, plugin)| definitions::version_of(setting, plugin));
+            definition = class.into_iter().chain(version).fold(definition, ConfigDef::define);
+        }
+        definition
+    }
+
+    pub(super) fn converters(&mut self) {
+        for (part, role) in CONVERTERS {
+            let prefix = format!("{part}.converter.");
+            let Some(plugin) = self.plugin(&format!("{part}.converter"), &prefix, role) else { continue };
+            let own = self
+                .given
+                .iter()
+                .filter_map(|(name, value)| Some((name.strip_prefix(&prefix)?.to_owned(), value.clone())));
+            let mut settings: Submitted = own.collect();
+            settings.entry("converter.type".to_owned()).or_insert(Some(part.to_owned()));
+            self.findings.validate(&prefix, &plugin.config(), &settings);
+        }
+    }
+
+    /// Validates each alias in `transforms` or `predicates`.
+    pub(super) fn chain(&mut self, label: &str, role: PluginRole) {
+        let list = label.to_lowercase();
+        for (index, alias) in items(self.text(&list).unwrap_or_default()).enumerate() {
+            if index == ALIASES_MAX {
+                return self.findings.error(&list, format!("At most {ALIASES_MAX} {list} are allowed."));
+            }
+            let (prefix, group) = (format!("{list}.{alias}."), format!("{label}: {alias}"));
+            let class = format!("{prefix}type");
+            self.findings.validate("", &self.class_and_version(&prefix, &group, alias, role), self.given);
+            let Some(plugin) = self.plugin(&class, &prefix, role) else { continue };
+            let mut own = plugin.config();
+            if role == PluginRole::Transformation {
+                own = own.and(definitions::for_any_transform());
+                let (negate, predicate) = (format!("{prefix}negate"), format!("{prefix}predicate"));
+                if self.given.contains_key(&negate) && !self.given.contains_key(&predicate) {
+                    let problem =
+                        format!("there is no config '{predicate}' defining a predicate to be negated.");
+                    self.findings.error(&class, format!("Config '{negate}' was provided but {problem}"));
+                }
+            }
+            self.findings.validate("", &embedded(&own, &prefix, &group), self.given);
+        }
+    }
+
+    fn class_and_version(&self, prefix: &str, group: &str, alias: &str, role: PluginRole) -> ConfigDef {
+        let shown = |setting: Setting, order, what| {
+            setting.importance(Importance::High).shown(
+                group,
+                order,
+                Width::Long,
+                &format!("{role:?} {what} for {alias}"),
+            )
+        };
+        let class = Setting::class(format!("{prefix}type"))
+            .recommended(self.classes(role))
+            .doc(format!("The class of {alias}."));
+        let mut version = definitions::version(&format!("{prefix}plugin.version"));
+        if let Some(plugin) = self.text(&class.name).and_then(|class| self.herder.plugins.any(class)) {
+            version = definitions::version_of(version, plugin);
+        }
+        ConfigDef::new().define(shown(class, 0, "type")).define(shown(version, 1, "version"))
+    }
+
+    /// Returns the plug-in that a setting names, or notes why it cannot be used.
+    fn plugin(&mut self, setting: &str, prefix: &str, role: PluginRole) -> Option<&'a Plugin> {
+        let class = self.text(setting)?;
+        let Some(plugin) = self.herder.plugins.any(class).filter(|plugin| plugin.roles().contains(&role))
+        else {
+            self.findings.error(setting, self.class_problem(setting, class, role));
+            return None;
+        };
+        let version = format!("{prefix}plugin.version");
+        if let Err(problem) = VersionRange::parse(self.text(&version)).ok()?.check(plugin) {
+            self.findings.error(setting, &problem);
+            self.findings.error(&version, problem);
+            return None;
+        }
+        Some(plugin)
+    }
+
+    fn class_problem(&self, setting: &str, class: &str, role: PluginRole) -> String {
+        let variants: Vec<_> =
+            self.classes(role).into_iter().filter(|it| it.starts_with(&format!("{class}$"))).collect();
+        if !variants.is_empty() {
+            format!("This class is abstract and cannot be created. Did you mean {}?", variants.join(", "))
+        } else if self.herder.plugins.any(class).is_some() || class.starts_with("java.") {
+            format!("Class class {class} does not implement the {role:?} interface")
+        } else {
+            format!("Invalid value {class} for configuration {setting}: Class {class} could not be found.")
+        }
+    }
+
+    fn classes(&self, role: PluginRole) -> Vec<&'a str> {
+        self.herder.plugins.listed(role).map(Plugin::class).collect()
+    }
+}
+
+/// Returns a plug-in's settings under a prefix: required ones first, then by importance and name.
+fn embedded(definition: &ConfigDef, prefix: &str, group: &str) -> ConfigDef {
+    let mut settings = definition.settings().to_vec();
+    settings.sort_by_key(|it| {
+        (it.group.clone(), it.order, !it.is_required, it.importance as u8, it.name.clone())
+    });
+    let embed = |(setting, order): (Setting, i32)| Setting {
+        name: format!("{prefix}{}", setting.name),
+        group: Some(setting.group.as_ref().map_or(group.to_owned(), |own| format!("{group}: {own}"))),
+        order,
+        ..setting
+    };
+    settings.into_iter().zip(2..).map(embed).fold(ConfigDef::new(), ConfigDef::define)
+}

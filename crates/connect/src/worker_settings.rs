@@ -1,0 +1,193 @@
+//! A worker's settings, under Kafka's names. Unlike in Kafka, each one has a default.
+
+use std::time::Duration;
+
+use klamm_client::NewTopic;
+use klamm_config::providers::Providers;
+
+use crate::Error;
+use crate::config::{Config, ConfigDef, Setting, Settings};
+use crate::time::Backoff;
+
+const JSON_CONVERTER: &str = "org.apache.kafka.connect.json.JsonConverter";
+
+fn definition() -> ConfigDef {
+    let text = |name, default| Setting::string(name).default(default);
+    let ms = |name, default, min| Setting::int(name).default(default).at_least(min);
+    let on = |name| Setting::boolean(name).default("true");
+    let settings = [
+        text("bootstrap.servers", "127.0.0.1:9092"),
+        text("group.id", "connect-cluster"),
+        text("listeners", "http://127.0.0.1:8083"),
+        text("key.converter", JSON_CONVERTER),
+        text("value.converter", JSON_CONVERTER),
+        text("header.converter", "org.apache.kafka.connect.storage.SimpleHeaderConverter"),
+        text("config.storage.topic", "connect-configs"),
+        text("offset.storage.topic", "connect-offsets"),
+        text("status.storage.topic", "connect-status"),
+        text("offset.storage.file.filename", "connect.offsets"),
+        Setting::int("offset.storage.partitions").default("25"),
+        Setting::int("status.storage.partitions").default("5"),
+        ms("offset.flush.interval.ms", "60000", 0),
+        ms("offset.flush.timeout.ms", "5000", 0),
+        ms("task.shutdown.graceful.timeout.ms", "5000", 0),
+        ms("session.timeout.ms", "10000", 1),
+        ms("heartbeat.interval.ms", "3000", 1),
+        ms("rebalance.timeout.ms", "60000", 1),
+        ms("scheduled.rebalance.max.delay.ms", "300000", 0),
+        ms("inter.worker.key.ttl.ms", "3600000", 0),
+        text("inter.worker.signature.algorithm", "HmacSHA256").one_of(&[
+            "HmacSHA256",
+            "HmacSHA384",
+            "HmacSHA512",
+        ]),
+        text("inter.worker.verification.algorithms", "HmacSHA256"),
+        text("connect.protocol", "sessioned").one_of(&["compatible", "sessioned"]),
+        text("exactly.once.source.support", "disabled"),
+        text("connector.client.config.override.policy", "All"),
+        text("connector.client.config.override.allowlist", ""),
+        on("internal.topics.automatic.creation.enable"),
+        on("topic.creation.enable"),
+        on("topic.tracking.enable"),
+        on("topic.tracking.allow.reset"),
+        text("access.control.allow.origin", ""),
+        text("access.control.allow.methods", ""),
+        text("response.http.headers.config", ""),
+        text("rest.extension.classes", ""),
+        text("klamm.rest.allowed.hosts", ""),
+        on("klamm.restart.enable"),
+        ms("klamm.restart.backoff.ms", "1000", 1),
+        ms("klamm.restart.backoff.max.ms", "60000", 1),
+    ];
+    settings.into_iter().fold(ConfigDef::new(), ConfigDef::define)
+}
+
+/// `exactly.once.source.support`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ExactlyOnce {
+    Disabled,
+    /// The leader writes in transactions, tasks don't yet.
+    Preparing,
+    Enabled,
+}
+
+/// Checked settings. Those that are read only at start-up stay in `config`.
+pub(crate) struct WorkerSettings {
+    pub(crate) config: Config,
+    pub(crate) is_standalone: bool,
+    pub(crate) group: String,
+    pub(crate) exactly_once: ExactlyOnce,
+    pub(crate) flush_interval: Duration,
+    pub(crate) flush_timeout: Duration,
+    pub(crate) shutdown_timeout: Duration,
+    pub(crate) tracks_topics: bool,
+    /// `None` if failed jobs stay failed.
+    pub(crate) restart: Option<Backoff>,
+    /// The override policy's name and the client settings that it allows; `None` allows all.
+    overrides: Option<(&'static str, Vec<String>)>,
+    providers: Providers,
+}
+
+impl WorkerSettings {
+    pub(crate) fn new(settings: &Settings, is_standalone: bool) -> Result<Self, Error> {
+        let providers = Providers::new(|name| settings.get(name).map(String::as_str));
+        let config = Config::new(definition(), resolve(&providers, settings))?;
+        let backoff = Backoff {
+            pause: config.get("klamm.restart.backoff.ms")?,
+            max: config.get("klamm.restart.backoff.max.ms")?,
+        };
+        Ok(Self {
+            is_standalone,
+            group: config.get("group.id")?,
+            exactly_once: exactly_once(&config, is_standalone)?,
+            flush_interval: config.get::<Duration>("offset.flush.interval.ms")?.max(Duration::from_millis(1)),
+            flush_timeout: config.get("offset.flush.timeout.ms")?,
+            shutdown_timeout: config.get("task.shutdown.graceful.timeout.ms")?,
+            tracks_topics: config.get("topic.tracking.enable")?,
+            restart: config.get::<bool>("klamm.restart.enable")?.then_some(backoff),
+            overrides: override_policy(&config)?,
+            providers,
+            config,
+        })
+    }
+
+    /// Replaces `${provider:path:key}` in the values.
+    pub(crate) fn resolve(&self, settings: &Settings) -> Settings {
+        resolve(&self.providers, settings)
+    }
+
+    /// Fails if connectors may not override this client setting.
+    pub(crate) fn check_override(&self, name: &str) -> Result<(), String> {
+        match &self.overrides {
+            Some((policy, allowed)) if !allowed.iter().any(|it| it == name) => Err(format!(
+                "The '{policy}' policy does not allow '{name}' to be overridden in the connector configuration."
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the `config`, `offset` or `status` topic as it is created.
+    pub(crate) fn internal_topic(&self, kind: &str) -> Result<NewTopic, Error> {
+        let prefix = format!("{kind}.storage.");
+        let mut configs = self.config.with_prefix(&prefix);
+        configs.retain(|name, _| {
+            !["topic", "partitions", "replication.factor", "file.filename"].contains(&&**name)
+        });
+        configs.insert("cleanup.policy".to_owned(), "compact".to_owned());
+        Ok(NewTopic {
+            name: self.config.get(&format!("{prefix}topic"))?,
+            partitions: if kind == "config" {
+                Some(1)
+            } else {
+                self.config.get(&format!("{prefix}partitions"))?
+            },
+            replication_factor: self.config.get(&format!("{prefix}replication.factor"))?,
+            configs,
+            ..NewTopic::default()
+        })
+    }
+}
+
+/// An unresolved variable stays as it is, as in Kafka: it may be a template of the connector.
+fn resolve(providers: &Providers, settings: &Settings) -> Settings {
+    let mut resolved = settings.clone();
+    for (name, value) in &mut resolved {
+        match providers.resolve(value) {
+            Ok(Some(text)) => *value = text,
+            Ok(None) => {}
+            Err(error) => tracing::warn!("setting {name} is used as it is written: {error}"),
+        }
+    }
+    resolved
+}
+
+fn exactly_once(config: &Config, is_standalone: bool) -> Result<ExactlyOnce, Error> {
+    const NAME: &str = "exactly.once.source.support";
+    match config.get::<String>(NAME)?.to_lowercase().as_str() {
+        "disabled" => Ok(ExactlyOnce::Disabled),
+        other if is_standalone => {
+            Err(Error::invalid_value(NAME, other, "exactly-once needs a distributed worker"))
+        }
+        "preparing" => Ok(ExactlyOnce::Preparing),
+        "enabled" => Ok(ExactlyOnce::Enabled),
+        other => {
+            Err(Error::invalid_value(NAME, other, "String must be one of: disabled, preparing, enabled"))
+        }
+    }
+}
+
+fn override_policy(config: &Config) -> Result<Option<(&'static str, Vec<String>)>, Error> {
+    const NAME: &str = "connector.client.config.override.policy";
+    let class: String = config.get(NAME)?;
+    let simple = class.trim_start_matches("org.apache.kafka.connect.connector.policy.");
+    let principal = ["sasl.jaas.config", "sasl.mechanism", "security.protocol"];
+    match simple.trim_end_matches("ConnectorClientConfigOverridePolicy") {
+        "All" => Ok(None),
+        "None" => Ok(Some(("None", Vec::new()))),
+        "Principal" => Ok(Some(("Principal", principal.map(str::to_owned).into()))),
+        "Allowlist" => Ok(Some(("Allowlist", config.get("connector.client.config.override.allowlist")?))),
+        _ => {
+            Err(Error::invalid_value(NAME, &class, "String must be one of: All, None, Principal, Allowlist"))
+        }
+    }
+}

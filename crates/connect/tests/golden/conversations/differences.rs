@@ -1,0 +1,117 @@
+//! The differences from Kafka Connect that the replay accepts. Each rule changes what is expected, and says why.
+
+use serde_json::{Value, json};
+
+use super::{Scenario, flaky, text};
+use crate::broker::items;
+
+const MIRROR: &str = "org.apache.kafka.connect.mirror.";
+
+/// Returns the pattern that a recorded text has to match.
+pub(super) fn of_text(recorded: &str) -> String {
+    // The broker has its own words for a refusal, and Java lists the choices in another order in each run.
+    for cue in ["Unable to replicate the partition", "(case insensitive): "] {
+        if let Some((start, _)) = recorded.split_once(cue) {
+            return format!("{start}<any>");
+        }
+    }
+    // A trace has no Java frames, and causes outside of Connect are in the words of other libraries.
+    if recorded.contains("<frames>") {
+        let plain = recorded.replace("<frames>", "");
+        let own = plain
+            .trim_end_matches('\n')
+            .split("\nCaused by: ")
+            .take_while(|it| it.starts_with("org.apache.kafka.connect."));
+        return own.collect::<Vec<_>>().join("\nCaused by: ") + "<any>";
+    }
+    // The connectors on offer are listed by name. Kafka adds the exception's class from the second request on.
+    if let Some((start, _)) = recorded.split_once("PluginDesc{") {
+        return start.replace("org.apache.kafka.connect.errors.ConnectException: ", "") + "<any>";
+    }
+    recorded.to_owned()
+}
+
+/// Whether a request is about MirrorMaker's connectors, which are not part of this crate.
+pub(super) fn is_about_mirror(request: &Value) -> bool {
+    request.to_string().contains("Mirror")
+        && !flaky::plugins().iter().any(|it| it.class().starts_with(MIRROR))
+}
+
+/// Takes the plug-ins that only one side has out of lists: MirrorMaker's, and the test's own.
+pub(super) fn drop_foreign_plugins(body: &mut Value) {
+    match body {
+        Value::Array(list) => {
+            list.retain(|it| {
+                ![MIRROR, "golden."]
+                    .iter()
+                    .any(|package| text(it.get("class").unwrap_or(it)).starts_with(package))
+            });
+            list.iter_mut().for_each(drop_foreign_plugins);
+        }
+        Value::Object(members) => members.values_mut().for_each(drop_foreign_plugins),
+        _ => {}
+    }
+}
+
+impl Scenario {
+    /// Changes a recorded response, whose body is parsed, to the one that Klamm should give.
+    pub(super) fn adjust(&self, request: &Value, recorded: &mut Value, actual: &Value) {
+        let (path, message) = (text(&request["path"]), text(&recorded["body"]["message"]).to_owned());
+        // A column depends on the length of the work folder's path.
+        if let Some((start, rest)) =
+            message.rsplit_once("column: ").filter(|_| text(&request["body"]).contains(&self.marks["<dir>"]))
+        {
+            recorded["body"]["message"] =
+                json!(format!("{start}column: <any>{}", rest.trim_start_matches(char::is_numeric)));
+        }
+        // Every transform has a logger from the start, not only once its class is loaded.
+        let changed = items(&recorded["body"]);
+        if path.starts_with("/admin/loggers/")
+            && changed.len() > 1
+            && changed.iter().all(|it| items(&actual["body"]).contains(it))
+        {
+            recorded["body"] = actual["body"].clone();
+        }
+        // The recording's topics were renamed everywhere but in lists of offsets.
+        for offset in
+            recorded.pointer_mut("/body/offsets").and_then(Value::as_array_mut).into_iter().flatten()
+        {
+            let is_made = |topic: &Value| {
+                self.steps
+                    .iter()
+                    .any(|step| [&step["create_topic"], &step["produce"], &step["topic"]].contains(&topic))
+            };
+            if let Some(topic) = offset.pointer_mut("/partition/kafka_topic").filter(|topic| !is_made(topic))
+            {
+                *topic = json!("<any>");
+            }
+        }
+        if self.is_standalone() {
+            adjust_standalone(path, recorded, actual);
+        }
+    }
+
+    /// Whether a topic may hold more than was recorded: with a small `batch.size`, Kafka's file source holds lines back
+    /// until the file grows.
+    pub(super) fn is_held_back(&self, topic: &str) -> bool {
+        let mut bodies = self.steps.iter().flat_map(|step| text(&step["request"]["body"]).parse::<Value>());
+        bodies.any(|settings| settings["topic"] == topic && settings["batch.size"] == "1")
+    }
+}
+
+/// Kafka's standalone worker has faults that its distributed one has not.
+fn adjust_standalone(path: &str, recorded: &mut Value, actual: &Value) {
+    // The restart of an unknown connector ends in a NullPointerException.
+    if text(&recorded["body"]["message"]).contains("\"connProps\" is null") {
+        recorded["status"] = json!(404);
+        recorded["body"] = json!({ "error_code": 404, "message": "Unknown connector: <any>" });
+    }
+    // The restart of an unknown task leaves a failed one behind.
+    if let Some(Value::Array(tasks)) = recorded.pointer_mut("/body/tasks") {
+        tasks.retain(|task| !text(&task["trace"]).contains("\"inputMap\" is null"));
+    }
+    // Used topics are never listed.
+    if path.ends_with("/topics") {
+        recorded["body"] = actual["body"].clone();
+    }
+}

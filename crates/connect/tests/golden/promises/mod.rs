@@ -1,0 +1,42 @@
+//! Promises of a worker that no recording shows: delivery across failures, and who may use the REST API.
+
+mod access;
+mod delivery;
+mod numbers;
+
+use klamm_connect::{Plugin, Plugins, RestClient, Worker};
+use serde_json::Value;
+
+use crate::broker::{Broker, eventually};
+
+async fn worker(broker: &Broker, more: &[(&str, &str)]) -> Worker {
+    let own = [
+        ("value.converter", "StringConverter"),
+        ("offset.storage.partitions", "1"),
+        ("status.storage.partitions", "1"),
+    ];
+    let plugins = Plugins::built_in().with(Plugin::source::<numbers::Numbers>("numbers"));
+    Worker::distributed(broker.worker_settings(&[&own, more].concat()), plugins).await.unwrap()
+}
+
+/// Waits until the answer for a path below `/connectors` contains a text, and returns it.
+async fn wait_for(worker: &Worker, path: [&str; 2], text: &str) -> Value {
+    let (client, mut answer) = (RestClient::new(worker.url()).unwrap(), Value::Null);
+    let check = async || {
+        answer = client
+            .call("GET", &["connectors", path[0], path[1]], "", None)
+            .await
+            .map_err(|it| it.to_string())?;
+        if answer.to_string().contains(text) { Ok(()) } else { Err(format!("{answer} lacks {text}")) }
+    };
+    eventually(check).await.unwrap();
+    answer
+}
+
+async fn wait_for_file(path: &str, content: &str) {
+    let check = async || match std::fs::read_to_string(path) {
+        Ok(read) if read == content => Ok(()),
+        other => Err(format!("{other:?} is not {content:?}")),
+    };
+    eventually(check).await.unwrap();
+}
