@@ -1,11 +1,11 @@
 //! Producers in a closed loop, each with a connection and a number of requests in flight.
 
-use std::net::SocketAddr;
-
 use super::closed_loop::{Phase, Reading, Tally, Worker, measure};
 use crate::failure::Result;
 use crate::target::{Cluster, Node};
-use crate::wire::{Acks, Connection, FrameRing, PreparedBatch, Topic, check_produced, produce_frame};
+use crate::wire::{
+    Acks, Connection, Endpoint, FrameRing, PreparedBatch, Topic, check_produced, produce_frame,
+};
 
 /// What a set of producers sends. Every request of a connection goes to the next partitions in turn.
 #[derive(Debug, Clone)]
@@ -34,7 +34,7 @@ impl ProduceLoad {
         counted: Phase,
     ) -> Result<Reading> {
         let all: Vec<i32> = (0..topic.partitions).collect();
-        measure(&[node.pid()], warm_up, counted, self.workers(node.address(), topic, &all)?)
+        measure(&[node.pid()], warm_up, counted, self.workers(node, topic, &all)?)
     }
 
     /// Produces to the leaders of the topic's partitions until the counted phase is over; as many connections to each
@@ -49,13 +49,13 @@ impl ProduceLoad {
         let mut workers = Vec::new();
         for (index, node) in cluster.nodes().iter().enumerate() {
             let led: Vec<i32> = (0..topic.partitions).filter(|p| leaders[*p as usize] == index).collect();
-            workers.extend(self.workers(node.address(), topic, &led)?);
+            workers.extend(self.workers(node, topic, &led)?);
         }
         measure(&cluster.pids(), warm_up, counted, workers)
     }
 
     /// Workers that produce to these partitions until they are told to stop.
-    fn workers<'a>(&self, address: SocketAddr, topic: &Topic, partitions: &[i32]) -> Result<Vec<Worker<'a>>> {
+    fn workers<'a>(&self, node: &Node, topic: &Topic, partitions: &[i32]) -> Result<Vec<Worker<'a>>> {
         if partitions.is_empty() {
             return Ok(Vec::new());
         }
@@ -63,7 +63,8 @@ impl ProduceLoad {
         let depth = self.depth;
         let worker = |first| -> Result<Worker<'a>> {
             let ring = FrameRing::new(&self.frames(topic, partitions, first)?, depth);
-            Ok(Box::new(move |tally| produce(address, ring, depth, payload, tally)))
+            let endpoint = node.endpoint();
+            Ok(Box::new(move |tally| produce(endpoint, ring, depth, payload, tally)))
         };
         (0..self.connections).map(worker).collect()
     }
@@ -78,13 +79,13 @@ impl ProduceLoad {
 }
 
 fn produce(
-    address: SocketAddr,
+    endpoint: Endpoint,
     mut ring: FrameRing,
     depth: usize,
     payload_bytes: usize,
     tally: &Tally,
 ) -> Result<()> {
-    let mut connection = Connection::open(address)?;
+    let mut connection = Connection::open_to(endpoint)?;
     connection.send(ring.take(depth))?;
     let mut in_flight = depth;
     while in_flight > 0 {

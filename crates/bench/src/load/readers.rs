@@ -1,11 +1,9 @@
 //! Readers in a closed loop, each on its own partitions from beginning to end and over again.
 
-use std::net::SocketAddr;
-
 use super::closed_loop::{Phase, Reading, Tally, Worker, measure};
 use crate::failure::{Failure, Result};
 use crate::target::Node;
-use crate::wire::{Connection, FetchRange, Fetcher, PreparedBatch, Topic};
+use crate::wire::{Connection, Endpoint, FetchRange, Fetcher, PreparedBatch, Topic};
 
 /// What a set of readers fetches from a topic that was filled with one batch over and over.
 #[derive(Debug, Clone)]
@@ -46,25 +44,25 @@ impl FetchLoad {
             end_offset: (batches * batch.records) as i64,
         };
         let range = FetchRange { bytes_max: self.bytes_max, wait_ms_max: 500 };
-        let address = node.address();
         let width = self.partitions_per_request;
         let worker = |index: usize| -> Worker<'_> {
             let partitions: Vec<i32> = (index * width..(index + 1) * width).map(|p| p as i32).collect();
-            Box::new(move |tally| read_around(address, topic, range, extent, &partitions, tally))
+            let endpoint = node.endpoint();
+            Box::new(move |tally| read_around(endpoint, topic, range, extent, &partitions, tally))
         };
         measure(&[node.pid()], warm_up, counted, (0..self.connections).map(worker).collect())
     }
 }
 
 fn read_around(
-    address: SocketAddr,
+    endpoint: Endpoint,
     topic: &Topic,
     range: FetchRange,
     extent: Extent,
     partitions: &[i32],
     tally: &Tally,
 ) -> Result<()> {
-    let mut fetcher = Fetcher::new(Connection::open(address)?, topic, range);
+    let mut fetcher = Fetcher::new(Connection::open_to(endpoint)?, topic, range);
     let mut positions: Vec<(i32, i64)> = partitions.iter().map(|partition| (*partition, 0)).collect();
     while !tally.is_stopped() {
         let (mut bytes, mut next) = (0, positions.clone());

@@ -16,6 +16,7 @@ mod requests;
 mod stage;
 mod start;
 mod streams;
+mod tls;
 mod transactions;
 mod warm;
 
@@ -129,6 +130,7 @@ pub(crate) fn all() -> Vec<Scenario> {
     all.extend([latency::scenario(), end_to_end::scenario(), cold_reader::scenario(), flush::scenario()]);
     all.extend(recompress::scenarios());
     all.extend([transactions::scenario(), rebalance::scenario()]);
+    all.push(tls::scenario());
     all.extend([start::scenario(), memory::scenario(), connections::scenario(), partitions::scenario()]);
     all.extend(streams::scenarios());
     all.extend(cluster::scenarios());

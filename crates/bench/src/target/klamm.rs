@@ -13,6 +13,11 @@ pub(super) fn command(binary: &Path, settings: &Path) -> Command {
     command
 }
 
+/// Makes an authority and a node's certificate in a folder.
+pub(super) fn make_certificates(binary: &Path, folder: &Path) -> Result<()> {
+    run_to_end(Command::new(binary).args(["cert", "dev"]).arg(folder), "making certificates")
+}
+
 /// Makes the folder that the settings name ready for a cluster.
 pub(super) fn format(binary: &Path, settings: &Path) -> Result<()> {
     let mut command = Command::new(binary);

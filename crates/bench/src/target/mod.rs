@@ -66,6 +66,14 @@ impl Launcher {
         node.start(self)?;
         Ok(node)
     }
+
+    /// Starts a new node whose loads go through a TLS listener.
+    pub(crate) fn launch_with_tls(&self, target: Target) -> Result<Node> {
+        let mut node = Node::create(self, target, (&Places::free(1)?, 0), &[])?;
+        node.add_tls_listener(self)?;
+        node.start(self)?;
+        Ok(node)
+    }
 }
 
 /// Klamm's binary: the one that was named, or one that is built from these sources.

@@ -7,11 +7,14 @@ use std::process::{Child, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use klamm_net::SecuritySettings;
+use klamm_net::tls::TlsConnector;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use super::{Launcher, Target, kafka, klamm, null, sendfile};
 use crate::failure::{Failure, Result};
+use crate::wire::Endpoint;
 
 const START_TIME_MAX: Duration = Duration::from_secs(300);
 const STOP_TIME_MAX: Duration = Duration::from_secs(120);
@@ -22,6 +25,7 @@ pub(crate) struct Node {
     target: Target,
     folder: TempDir,
     address: SocketAddr,
+    tls: Option<Endpoint>,
     process: Option<Child>,
 }
 
@@ -59,7 +63,7 @@ impl Node {
     ) -> Result<Self> {
         let folder = TempDir::with_prefix_in("klamm-bench-", &launcher.folder);
         let folder = folder.map_err(Failure::doing("a folder"))?;
-        let node = Self { target, folder, address: places.0[index].broker, process: None };
+        let node = Self { target, folder, address: places.0[index].broker, tls: None, process: None };
         fs::create_dir_all(node.data()).map_err(Failure::doing("a folder"))?;
         let text = properties(places, index, &node.data(), settings);
         fs::write(node.settings(), text).map_err(Failure::doing("the settings"))?;
@@ -70,6 +74,22 @@ impl Node {
             Target::Klamm | Target::Null | Target::Sendfile => {}
         }
         Ok(node)
+    }
+
+    /// Adds a TLS listener to the settings of a node that has not started yet.
+    pub(super) fn add_tls_listener(&mut self, launcher: &Launcher) -> Result<()> {
+        let (folder, address) = (self.folder.path(), Places::free(1)?.0[0].broker);
+        klamm::make_certificates(&launcher.klamm, folder)?;
+        let settings = fs::read_to_string(self.settings())?
+            .replace("listeners=", &format!("listeners=SSL://{address},"))
+            .replace("protocol.map=", "protocol.map=SSL:SSL,");
+        fs::write(self.settings(), settings + &fs::read_to_string(folder.join("node.properties"))?)?;
+        let mut client = SecuritySettings::default();
+        client.set("ssl.truststore.location", &folder.join("ca.pem").to_string_lossy());
+        client.set("ssl.cipher.suites", "TLS_AES_256_GCM_SHA384");
+        let connector = TlsConnector::new(&client).map_err(|error| Failure::Other(error.to_string()))?;
+        self.tls = Some(Endpoint { address, tls: Some(connector.config()) });
+        Ok(())
     }
 
     /// Runs the process until it accepts connections.
@@ -169,6 +189,11 @@ impl Node {
 
     pub(crate) fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// Returns the listener for closed-loop loads: the one with TLS, if there is one.
+    pub(crate) fn endpoint(&self) -> Endpoint {
+        self.tls.clone().unwrap_or(Endpoint { address: self.address, tls: None })
     }
 
     /// The process's number; 0 while it does not run.

@@ -9,6 +9,7 @@ use klamm_protocol::{Decode, IntoStatic, Reader, Request, Writer, frame, header}
 use rustix::io::Errno;
 use rustix::net::RecvFlags;
 
+use super::tls::{Endpoint, Session};
 use crate::failure::{Failure, Result};
 
 /// Larger than any answer to what is asked here.
@@ -20,6 +21,7 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(120);
 /// A connection and what it has received so far.
 pub(crate) struct Connection {
     stream: TcpStream,
+    tls: Option<Box<Session>>,
     inbound: Vec<u8>,
     /// The part of `inbound` that is filled and not yet handed out.
     unread: Range<usize>,
@@ -30,12 +32,21 @@ impl Connection {
         Self::open_with_patience(address, ANSWER_TIME_MAX)
     }
 
+    /// Opens a connection that may be encrypted. Then [`Connection::stream`] and [`Connection::take_in`] must not be used.
+    pub(crate) fn open_to(endpoint: Endpoint) -> Result<Self> {
+        let mut connection = Self::open(endpoint.address)?;
+        if let Some(config) = endpoint.tls {
+            connection.tls = Some(Box::new(Session::begin(config, connection.stream.try_clone()?)?));
+        }
+        Ok(connection)
+    }
+
     /// A connection on which nothing is waited for longer than that.
     pub(crate) fn open_with_patience(address: SocketAddr, patience: Duration) -> Result<Self> {
         let stream = TcpStream::connect_timeout(&address, patience)?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(patience))?;
-        Ok(Self { stream, inbound: vec![0; INBOUND_BYTES], unread: 0..0 })
+        Ok(Self { stream, tls: None, inbound: vec![0; INBOUND_BYTES], unread: 0..0 })
     }
 
     pub(crate) fn stream(&self) -> &TcpStream {
@@ -43,7 +54,10 @@ impl Connection {
     }
 
     pub(crate) fn send(&mut self, frames: &[u8]) -> Result<()> {
-        Ok(self.stream.write_all(frames)?)
+        match &mut self.tls {
+            Some(tls) => Ok(tls.send(frames)?),
+            None => Ok(self.stream.write_all(frames)?),
+        }
     }
 
     /// The next answer without its size; waits for it.
@@ -53,7 +67,11 @@ impl Connection {
                 break range;
             }
             self.make_room()?;
-            let received = self.stream.read(&mut self.inbound[self.unread.end..])?;
+            let spare = &mut self.inbound[self.unread.end..];
+            let received = match &mut self.tls {
+                Some(tls) => tls.read(spare)?,
+                None => self.stream.read(spare)?,
+            };
             self.count(received)?;
         };
         Ok(&self.inbound[range])

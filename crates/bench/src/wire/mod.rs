@@ -6,6 +6,7 @@ mod connection;
 mod coordinator;
 mod fetch;
 mod produce;
+mod tls;
 mod topic;
 
 pub(crate) use batch::{BatchShape, PreparedBatch};
@@ -14,6 +15,7 @@ pub(crate) use connection::Connection;
 pub(crate) use coordinator::{Coordinator, retrying};
 pub(crate) use fetch::{FetchRange, Fetcher};
 pub(crate) use produce::{Acks, FrameRing, PRODUCE_VERSION, check_produced, produce_frame};
+pub(crate) use tls::Endpoint;
 pub(crate) use topic::Topic;
 
 /// The correlation id of a frame made by `klamm_protocol::frame`: after the size, the API and its version.
