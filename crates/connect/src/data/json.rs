@@ -33,10 +33,13 @@ pub fn from_slice(bytes: &[u8]) -> Result<Value, Error> {
 }
 
 /// Converts a JSON tree: objects become maps, numbers become integers or floats of 64 bits.
+/// An integer that fits into 64 bits only without a sign becomes a string.
 pub fn from_json(json: Json) -> Value {
     match json {
         Json::Null => Value::Null,
         Json::Bool(truth) => truth.into(),
+        // A float would change an unsigned id.
+        Json::Number(number) if number.is_u64() && !number.is_i64() => number.to_string().into(),
         Json::Number(number) => number.as_i64().map_or_else(|| number.as_f64().into(), Value::Int64),
         Json::String(text) => text.into(),
         Json::Array(items) => Value::Array(items.into_iter().map(from_json).collect()),

@@ -1,0 +1,120 @@
+//! A server with its credentials. Errors name only its origin, since paths and queries often hold tokens.
+
+use klamm_connect::config::{Config, ConfigDef, Setting};
+use klamm_connect::{Context, Error};
+use reqwest::header::{HeaderMap, HeaderName};
+use reqwest::{Certificate, Client, Method, RequestBuilder, Url, redirect};
+
+use crate::limits::{CONNECT_TIMEOUT, QUOTE_BYTES, REQUEST_TIMEOUT, TEXT_BYTES_MAX};
+
+pub(super) struct Endpoint {
+    pub(super) url: String,
+    origin: String,
+    client: Client,
+    headers: HeaderMap,
+    user: Option<String>,
+    password: Option<String>,
+}
+
+impl Endpoint {
+    pub(super) fn config(url_doc: &str) -> ConfigDef {
+        ConfigDef::new()
+            .define(Setting::string("connection.url").doc(url_doc))
+            .define(Setting::string("connection.user").optional().doc("User for basic authentication."))
+            .define(Setting::password("connection.password").optional().doc("The user's password."))
+            .define(
+                Setting::string("connection.ca.file")
+                    .optional()
+                    .doc("PEM file of further authorities to trust."),
+            )
+            .define(
+                Setting::password("http.header.Authorization")
+                    .optional()
+                    .doc("Any http.header.NAME is sent as a header."),
+            )
+    }
+
+    pub(super) fn new(config: &Config) -> Result<Self, Error> {
+        let url: String = config.get("connection.url")?;
+        let parsed = Url::parse(&url).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
+        let origin = parsed
+            .ok_or_else(|| Error::config("connection.url must be an http:// or https:// URL"))?
+            .origin()
+            .ascii_serialization();
+        if origin.contains('$') {
+            return Err(Error::config("connection.url may have placeholders only after the host"));
+        }
+        let mut headers = HeaderMap::new();
+        for (name, value) in config.with_prefix("http.header.") {
+            let invalid = format!("http.header.{name} is no valid header");
+            headers.insert(name.parse::<HeaderName>().context(&invalid)?, value.parse().context(invalid)?);
+        }
+        Ok(Self {
+            url,
+            origin,
+            client: client(config)?,
+            headers,
+            user: config.get("connection.user")?,
+            password: config.get("connection.password")?,
+        })
+    }
+
+    pub(super) fn request(&self, method: Method, url: &str) -> RequestBuilder {
+        let request = self.client.request(method, url);
+        match &self.user {
+            Some(user) => request.basic_auth(user, self.password.as_ref()),
+            None => request,
+        }
+    }
+
+    /// Returns the body of a response with a status of 2xx.
+    pub(super) async fn send(&self, request: RequestBuilder) -> Result<Vec<u8>, Error> {
+        let failed = format!("no answer from {}", self.origin);
+        let sent = request.headers(self.headers.clone()).send().await;
+        let mut response = sent.map_err(reqwest::Error::without_url).retriable(&failed)?;
+        let mut body = Vec::new();
+        while let Some(chunk) =
+            response.chunk().await.map_err(reqwest::Error::without_url).retriable(&failed)?
+        {
+            body.extend_from_slice(&chunk);
+            if body.len() > TEXT_BYTES_MAX {
+                return Err(Error::new(format!("the response of {} is larger than 16 MiB", self.origin)));
+            }
+        }
+        let status = response.status();
+        if status.is_success() {
+            return Ok(body);
+        }
+        let quote = String::from_utf8_lossy(&body[..body.len().min(QUOTE_BYTES)]);
+        Err(refusal(status.as_u16(), format!("{} answered {status}: {quote}", self.origin)))
+    }
+}
+
+/// Decides by the status whether the data, the moment or the configuration was wrong.
+pub(super) fn refusal(status: u16, message: String) -> Error {
+    match status {
+        400 | 409 | 413 | 422 => Error::data(message),
+        408 | 425 | 429 | 500.. => Error::retriable(message),
+        _ => Error::new(message),
+    }
+}
+
+pub(super) fn url_encoded(text: &str) -> String {
+    form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>().replace('+', "%20")
+}
+
+/// Returns a client that follows no redirects: they turn a POST into a GET, and take headers to other hosts.
+pub(crate) fn client(config: &Config) -> Result<Client, Error> {
+    let mut builder = klamm_net::http::client_builder()
+        .user_agent(concat!("klamm-connect/", env!("CARGO_PKG_VERSION")))
+        .redirect(redirect::Policy::none())
+        .connect_timeout(CONNECT_TIMEOUT)
+        .timeout(REQUEST_TIMEOUT);
+    if let Some(file) = config.get::<Option<String>>("connection.ca.file")? {
+        let unreadable = format!("connection.ca.file {file} cannot be read");
+        builder = builder.tls_certs_merge(
+            Certificate::from_pem_bundle(&std::fs::read(file).context(&unreadable)?).context(unreadable)?,
+        );
+    }
+    builder.build().context("could not create an HTTP client")
+}

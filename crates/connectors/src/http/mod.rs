@@ -1,0 +1,14 @@
+//! Connectors that speak HTTP: a webhook receiver, a poller, a sink, and the sink for search indexes.
+
+mod endpoint;
+mod poller;
+mod search;
+mod sink;
+mod webhook;
+
+#[cfg(feature = "objects")]
+pub(crate) use self::endpoint::client;
+pub(crate) use self::poller::Poller;
+pub(crate) use self::search::SearchSink;
+pub(crate) use self::sink::HttpSink;
+pub(crate) use self::webhook::Webhook;

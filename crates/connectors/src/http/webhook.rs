@@ -1,0 +1,139 @@
+//! The webhook source: the body of each POST becomes a record. The caller gets 200 only once the record is in its topic.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::extract::Request;
+use axum::http::header::AUTHORIZATION;
+use axum::http::request::Parts;
+use axum::http::{Method, StatusCode};
+use klamm_connect::config::{Config, ConfigDef, Setting, Settings};
+use klamm_connect::{Context, Error, Header, SourceRecord, SourceTaskContext};
+use subtle::ConstantTimeEq;
+use tokio::net::TcpListener;
+use tokio::sync::{Mutex, Semaphore, oneshot};
+
+use crate::source::{Outbox, Reader};
+use crate::text_format::TextFormat;
+
+/// The time to receive a body and deliver its record.
+const PATIENCE: Duration = Duration::from_secs(30);
+/// Bodies that are in memory at the same time.
+const IN_FLIGHT_MAX: usize = 256;
+
+type Refusal = (StatusCode, String);
+
+pub(crate) struct Webhook {
+    listen: String,
+    topic: String,
+    format: TextFormat,
+    token: Option<String>,
+    headers: Vec<String>,
+    body_bytes_max: usize,
+    in_flight: Semaphore,
+}
+
+impl Reader for Webhook {
+    fn config() -> ConfigDef {
+        ConfigDef::new()
+            .define(Setting::string("listen").non_empty().doc("HOST:PORT to accept requests on."))
+            .define(Setting::string("topic").non_empty().doc("Topic for the bodies."))
+            .define(TextFormat::setting("json"))
+            .define(
+                Setting::password("token")
+                    .optional()
+                    .non_empty()
+                    .doc("Callers must send it as a bearer token or as ?token=."),
+            )
+            .define(Setting::list("headers").default("").doc("Request headers that become record headers."))
+            .define(
+                Setting::int("max.body.bytes")
+                    .default("524288")
+                    .at_least(1)
+                    .doc("Larger bodies are refused."),
+            )
+    }
+
+    fn new(config: &Config) -> Result<Self, Error> {
+        Ok(Self {
+            listen: config.get("listen")?,
+            topic: config.get("topic")?,
+            format: TextFormat::new(config)?,
+            token: config.get("token")?,
+            headers: config.get("headers")?,
+            body_bytes_max: config.get("max.body.bytes")?,
+            in_flight: Semaphore::new(IN_FLIGHT_MAX),
+        })
+    }
+
+    fn is_resumable(_: &Settings) -> bool {
+        false
+    }
+
+    async fn run(self, _: SourceTaskContext, outbox: Outbox) -> Result<(), Error> {
+        let listener =
+            TcpListener::bind(&self.listen).await.context(format!("could not listen on {}", self.listen))?;
+        let (webhook, outbox) = (Arc::new(self), Arc::new(Mutex::new(outbox)));
+        let routes = Router::new().fallback(move |request: Request| async move {
+            tokio::time::timeout(PATIENCE, webhook.receive(request, &outbox)).await.map_err(unavailable)?
+        });
+        // Dropping the sender closes the kept-alive connections, which would otherwise stay with a stopped task.
+        let (_running, stopped) = oneshot::channel::<()>();
+        Ok(axum::serve(listener, routes)
+            .with_graceful_shutdown(async { stopped.await.unwrap_or(()) })
+            .await?)
+    }
+}
+
+impl Webhook {
+    async fn receive(&self, request: Request, outbox: &Mutex<Outbox>) -> Result<(), Refusal> {
+        let (head, body) = request.into_parts();
+        self.admit(&head)?;
+        let _place = self.in_flight.acquire().await.map_err(unavailable)?;
+        let too_large =
+            |_| (StatusCode::PAYLOAD_TOO_LARGE, format!("a body may have {} bytes\n", self.body_bytes_max));
+        let body = axum::body::to_bytes(body, self.body_bytes_max).await.map_err(too_large)?;
+        let value =
+            self.format.parse(&body).map_err(|error| (StatusCode::BAD_REQUEST, format!("{error}\n")))?;
+        let mut record = SourceRecord::new(self.topic.as_str(), value);
+        record.headers = self.copied_headers(&head);
+
+        let mut outbox = outbox.lock().await;
+        outbox.send(vec![record]).await.map_err(unavailable)?;
+        let (sent, mut delivered) = (outbox.sent, outbox.delivered.clone());
+        drop(outbox);
+        delivered.wait_for(|count| *count >= sent).await.map(drop).map_err(unavailable)
+    }
+
+    fn admit(&self, head: &Parts) -> Result<(), Refusal> {
+        if head.method != Method::POST && head.method != Method::PUT {
+            return Err((StatusCode::METHOD_NOT_ALLOWED, "use POST or PUT\n".to_owned()));
+        }
+        let Some(token) = &self.token else { return Ok(()) };
+        let is_token = |given: &[u8]| bool::from(given.ct_eq(token.as_bytes()));
+        let bearer =
+            head.headers.get(AUTHORIZATION).and_then(|value| value.as_bytes().strip_prefix(b"Bearer "));
+        let mut query = form_urlencoded::parse(head.uri.query().unwrap_or_default().as_bytes());
+        if bearer.is_some_and(is_token)
+            || query.any(|(name, value)| name == "token" && is_token(value.as_bytes()))
+        {
+            return Ok(());
+        }
+        Err((StatusCode::UNAUTHORIZED, "the token is missing or wrong\n".to_owned()))
+    }
+
+    fn copied_headers(&self, head: &Parts) -> Vec<Header> {
+        let copy = |name: &String| {
+            Some(Header {
+                key: name.clone(),
+                value: (*String::from_utf8_lossy(head.headers.get(name)?.as_bytes())).into(),
+            })
+        };
+        self.headers.iter().filter_map(copy).collect()
+    }
+}
+
+fn unavailable<E>(_: E) -> Refusal {
+    (StatusCode::SERVICE_UNAVAILABLE, "the record may not be in its topic; send it again\n".to_owned())
+}

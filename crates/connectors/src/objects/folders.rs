@@ -1,0 +1,85 @@
+//! Chooses a record's folder, as query engines expect it: `orders/country=DE/day=2026-01-31`.
+
+use klamm_connect::config::{Config, ConfigDef, Setting};
+use klamm_connect::data::DateFormat;
+use klamm_connect::{Context, Error, Record};
+use object_store::path::{Path, PathPart};
+
+use crate::change::Typed;
+use crate::types::Kind;
+
+/// The limits of file systems for one name, and of S3 for a key with room for the prefix and the file's name.
+const NAME_BYTES_MAX: usize = 255;
+const FOLDER_BYTES_MAX: usize = 600;
+
+pub(super) struct Folders {
+    fields: Vec<String>,
+    time_format: Option<DateFormat>,
+    time_field: Option<String>,
+}
+
+impl Folders {
+    pub(super) fn config() -> ConfigDef {
+        ConfigDef::new()
+            .define(
+                Setting::list("partition.fields")
+                    .default("")
+                    .doc("Fields that become folders, such as after.country."),
+            )
+            .define(
+                Setting::string("partition.time.format")
+                    .optional()
+                    .doc("Folders by time in UTC, such as 'day'=yyyy-MM-dd."),
+            )
+            .define(
+                Setting::string("partition.time.field")
+                    .optional()
+                    .doc("Field to use instead of the record's timestamp."),
+            )
+    }
+
+    pub(super) fn new(config: &Config) -> Result<Self, Error> {
+        let pattern: Option<String> = config.get("partition.time.format")?;
+        let time_format = pattern
+            .as_deref()
+            .map(DateFormat::new)
+            .transpose()
+            .context("partition.time.format is no SimpleDateFormat pattern")?;
+        Ok(Self {
+            fields: config.get("partition.fields")?,
+            time_format,
+            time_field: config.get("partition.time.field")?,
+        })
+    }
+
+    /// Slashes and dots in the record's text are escaped, so it cannot leave the topic's folder.
+    pub(super) fn of(&self, record: &Record) -> Result<String, Error> {
+        let mut names = vec![record.topic.to_string()];
+        for path in &self.fields {
+            let field = Typed::from(&record.value).at(path).filter(|field| !field.value.is_null());
+            let text = field.map_or_else(|| "__HIVE_DEFAULT_PARTITION__".to_owned(), Typed::text);
+            names.push(format!("{}={text}", path.rsplit('.').next().unwrap_or(path)));
+        }
+        if let Some(format) = &self.time_format {
+            names.extend(format.format(self.time_ms(record)?).split('/').map(str::to_owned));
+        }
+        let folder: Path = names.into_iter().map(PathPart::from).collect();
+        if folder.as_ref().len() > FOLDER_BYTES_MAX
+            || folder.parts().any(|name| name.as_ref().len() > NAME_BYTES_MAX)
+        {
+            return Err(Error::data("its partition.fields are too long for the name of a folder"));
+        }
+        Ok(folder.into())
+    }
+
+    fn time_ms(&self, record: &Record) -> Result<i64, Error> {
+        let Some(path) = &self.time_field else {
+            return record.timestamp_ms.ok_or_else(|| Error::data("it has no timestamp"));
+        };
+        let value = Typed::from(&record.value).at(path).map(Typed::readable).unwrap_or_default();
+        let ms = value.as_i64().or_else(|| Some(Kind::Instant.micros(&value)?.div_euclid(1000)));
+        ms.ok_or_else(|| {
+            Error::data(format!("its field {path} holds no timestamp, ISO 8601 text or milliseconds"))
+        })
+    }
+}

@@ -1,0 +1,115 @@
+//! PostgreSQL's types. One that is not listed, such as an enum or a range, is carried as its text.
+
+use klamm_connect::data::{Schema, Value};
+
+use super::Capture;
+use super::pgoutput::Column;
+use crate::types::Kind;
+
+/// Debezium's stand-in for a value that is not in the log.
+const UNAVAILABLE: &str = "__debezium_unavailable_value";
+
+/// The ids of a type and of its array.
+const TYPES: [(u32, u32, Kind); 18] = [
+    (16, 1000, Kind::Boolean),
+    (17, 1001, Kind::Bytes),
+    (20, 1016, Kind::Int64),
+    (21, 1005, Kind::Int16),
+    (23, 1007, Kind::Int32),
+    (25, 1009, Kind::Text),
+    (114, 199, Kind::Json),
+    (700, 1021, Kind::Float32),
+    (701, 1022, Kind::Float64),
+    (1042, 1014, Kind::Text),
+    (1043, 1015, Kind::Text),
+    (1082, 1182, Kind::Date),
+    (1083, 1183, Kind::Time),
+    (1114, 1115, Kind::Timestamp),
+    (1184, 1185, Kind::Instant),
+    (1700, 1231, Kind::Numeric),
+    (2950, 2951, Kind::Uuid),
+    (3802, 3807, Kind::Json),
+];
+
+#[derive(Clone, Copy)]
+pub(super) struct ColumnType {
+    kind: Kind,
+    is_array: bool,
+}
+
+impl ColumnType {
+    pub(super) fn new(column: &Column, capture: &Capture) -> Self {
+        let entry = TYPES.iter().find(|(id, array_id, _)| {
+            *id == column.type_id || (*array_id == column.type_id && !capture.has_text_arrays)
+        });
+        let Some(&(id, _, kind)) = entry else { return Self { kind: Kind::Text, is_array: false } };
+        // The modifier of a numeric is 4 more than its precision and scale, side by side.
+        let kind = match (kind, capture.decimal_mode.as_str(), column.modifier.saturating_sub(4)) {
+            (Kind::Numeric, "double", _) => Kind::Float64,
+            (Kind::Numeric, "precise", both @ 0..) => Kind::decimal(Some(both >> 16), both & 0xffff),
+            _ => kind,
+        };
+        Self { kind, is_array: id != column.type_id }
+    }
+
+    pub(super) fn schema(self) -> Schema {
+        if self.is_array { Schema::array(self.kind.schema().optional()) } else { self.kind.schema() }
+    }
+
+    /// Parses a value. The error says which setting would carry it.
+    pub(super) fn parse(self, text: &str) -> Result<Value, &'static str> {
+        match self.kind {
+            _ if self.is_array => {
+                array(self.kind, text).map(Value::Array).ok_or("array.handling.mode=string")
+            }
+            Kind::Decimal { .. } => self.kind.parse(text).ok_or("decimal.handling.mode=string"),
+            _ => self.kind.parse(text).ok_or("column.exclude.list"),
+        }
+    }
+
+    pub(super) fn placeholder(self) -> Value {
+        match self.kind {
+            _ if self.is_array => Value::Array(Vec::new()),
+            Kind::Text => UNAVAILABLE.into(),
+            Kind::Json => format!("\"{UNAVAILABLE}\"").into(),
+            Kind::Bytes => UNAVAILABLE.as_bytes().into(),
+            _ => Value::Null,
+        }
+    }
+}
+
+/// Parses `{1,NULL,"a \"b\""}`. `None` for several dimensions or unusual bounds.
+fn array(kind: Kind, text: &str) -> Option<Vec<Value>> {
+    let mut chars = text.strip_prefix('{')?.chars();
+    let (mut items, mut item) = (Vec::new(), String::new());
+    let (mut is_quoted, mut was_quoted) = (false, false);
+    while let Some(next) = chars.next() {
+        match next {
+            '\\' => item.push(chars.next()?),
+            '"' => (is_quoted, was_quoted) = (!is_quoted, true),
+            '{' if !is_quoted => return None,
+            ',' | '}' if !is_quoted => {
+                match (std::mem::take(&mut item).as_str(), std::mem::take(&mut was_quoted)) {
+                    ("", false) => {}
+                    ("NULL", false) => items.push(Value::Null),
+                    (text, _) => items.push(kind.parse(text)?),
+                }
+            }
+            _ => item.push(next),
+        }
+    }
+    Some(items)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn arrays_keep_nulls_and_quoted_text_apart() {
+        let items = ["a".into(), Value::Null, "NULL".into(), "".into(), "\"{,}\\".into()];
+        assert_eq!(array(Kind::Text, r#"{a,NULL,"NULL","","\"{,}\\"}"#).unwrap(), items);
+        assert_eq!(array(Kind::Int32, "{}"), Some(Vec::new()));
+        assert_eq!(array(Kind::Int32, "{{1},{2}}"), None);
+    }
+}

@@ -1,0 +1,230 @@
+//! A connection that runs simple queries and receives a replication stream, which the SQL drivers cannot do.
+
+use std::net::IpAddr;
+
+use bytes::{Buf, Bytes, BytesMut};
+use klamm_connect::config::{Config, ConfigDef, Setting};
+use klamm_connect::{Context, Error};
+use postgres_protocol::authentication::md5_hash;
+use postgres_protocol::authentication::sasl::{ChannelBinding, SCRAM_SHA_256, ScramSha256};
+use postgres_protocol::message::frontend;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use super::pgoutput::{Row, malformed};
+use crate::dial::{self, Address, Socket};
+use crate::limits::CONNECT_TIMEOUT;
+
+const LOST: &str = "the connection to PostgreSQL is lost";
+const READ_BYTES: usize = 64 << 10;
+/// PostgreSQL's own limit.
+const MESSAGE_BYTES_MAX: usize = 1 << 30;
+
+/// The class of errors about a missing table or column.
+pub(super) const UNDEFINED: &str = "java.sql.SQLSyntaxErrorException";
+
+/// Fixes the text of values, and keeps limits and row policies from cutting a snapshot short.
+const SESSION: [(&str, &str); 10] = [
+    ("application_name", "klamm-connect"),
+    ("client_encoding", "UTF8"),
+    ("DateStyle", "ISO"),
+    ("IntervalStyle", "iso_8601"),
+    ("TimeZone", "UTC"),
+    ("bytea_output", "hex"),
+    ("extra_float_digits", "3"),
+    ("statement_timeout", "0"),
+    ("idle_in_transaction_session_timeout", "0"),
+    ("row_security", "off"),
+];
+
+pub(super) struct Server {
+    address: Address,
+    user: String,
+    password: String,
+    pub(super) database: String,
+}
+
+impl Server {
+    pub(super) fn config() -> ConfigDef {
+        let mode =
+            Setting::string("database.sslmode").optional().one_of(&["disable", "verify-ca", "verify-full"]);
+        ConfigDef::new()
+            .define(Setting::string("database.hostname").non_empty().doc("Host of PostgreSQL."))
+            .define(Setting::int("database.port").default("5432").doc("Its port."))
+            .define(Setting::string("database.user").doc("A role with the REPLICATION attribute."))
+            .define(Setting::password("database.password").default("").doc("The role's password."))
+            .define(Setting::string("database.dbname").doc("The database to capture."))
+            .define(mode.doc("disable for this machine and verify-full for others, unless set."))
+            .define(
+                Setting::string("database.sslrootcert")
+                    .optional()
+                    .doc("PEM file of the authorities to trust."),
+            )
+    }
+
+    pub(super) fn new(config: &Config) -> Result<Self, Error> {
+        let host: String = config.get("database.hostname")?;
+        let is_local =
+            host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
+        let tls = match (config.get::<Option<String>>("database.sslmode")?.as_deref(), is_local) {
+            (Some("disable"), _) | (None, true) => None,
+            (mode, _) => Some(dial::tls(config, "database.sslrootcert", mode != Some("verify-ca"))?),
+        };
+        let address = Address { host, port: config.get("database.port")?, tls };
+        Ok(Self {
+            address,
+            user: config.get("database.user")?,
+            password: config.get("database.password")?,
+            database: config.get("database.dbname")?,
+        })
+    }
+}
+
+pub(super) struct Connection {
+    socket: Box<dyn Socket>,
+    input: BytesMut,
+    output: BytesMut,
+}
+
+impl Connection {
+    pub(super) async fn open(server: &Server, is_replication: bool) -> Result<Self, Error> {
+        let opening = async {
+            let mut connection = Self::dial(&server.address).await?;
+            let replication = if is_replication { "database" } else { "false" };
+            let login =
+                [("user", &*server.user), ("database", &server.database), ("replication", replication)];
+            frontend::startup_message(login.into_iter().chain(SESSION), &mut connection.output)?;
+            connection.authenticate(server).await?;
+            connection.next_row().await.map(|_| connection)
+        };
+        let failed =
+            format!("could not connect to PostgreSQL at {}:{}", server.address.host, server.address.port);
+        tokio::time::timeout(CONNECT_TIMEOUT, opening).await.context(&failed)?.context(failed)
+    }
+
+    async fn dial(address: &Address) -> Result<Self, Error> {
+        let (mut stream, mut output) = (address.dial().await?, BytesMut::new());
+        if address.tls.is_some() {
+            frontend::ssl_request(&mut output);
+            stream.write_all_buf(&mut output).await?;
+            if stream.read_u8().await? != b'S' {
+                return Err(Error::new(
+                    "the server offers no TLS; to connect without it, set database.sslmode=disable",
+                ));
+            }
+        }
+        let socket = address
+            .secure(stream)
+            .await
+            .context("TLS failed; check database.sslrootcert and database.sslmode")?;
+        Ok(Self { socket, input: BytesMut::new(), output })
+    }
+
+    async fn authenticate(&mut self, server: &Server) -> Result<(), Error> {
+        let password = server.password.as_bytes();
+        let mut scram = ScramSha256::new(password, ChannelBinding::unsupported());
+        loop {
+            self.flush().await?;
+            let (b'R', mut body) = self.receive().await? else { continue };
+            let out = &mut self.output;
+            match body.try_get_i32().map_err(malformed)? {
+                0 => return Ok(()),
+                3 => frontend::password_message(password, out)?,
+                5 => frontend::password_message(
+                    md5_hash(server.user.as_bytes(), password, body[..].try_into().map_err(malformed)?)
+                        .as_bytes(),
+                    out,
+                )?,
+                10 => frontend::sasl_initial_response(SCRAM_SHA_256, scram.message(), out)?,
+                11 => scram.update(&body).and_then(|()| frontend::sasl_response(scram.message(), out))?,
+                12 => scram.finish(&body)?,
+                _ => {
+                    return Err(Error::new(
+                        "the server asks for another method than scram-sha-256, md5 or password",
+                    ));
+                }
+            }
+        }
+    }
+
+    /// Runs a query with few rows. After an error the connection is unusable.
+    pub(super) async fn query(&mut self, sql: &str) -> Result<Vec<Row>, Error> {
+        self.start(sql).await?;
+        let mut rows = Vec::new();
+        while let Some(row) = self.next_row().await? {
+            rows.push(row);
+        }
+        Ok(rows)
+    }
+
+    pub(super) async fn start(&mut self, sql: &str) -> Result<(), Error> {
+        frontend::query(sql, &mut self.output)?;
+        self.flush().await
+    }
+
+    /// `None` once the server is ready for a query or has begun to stream.
+    pub(super) async fn next_row(&mut self) -> Result<Option<Row>, Error> {
+        loop {
+            match self.receive().await? {
+                (b'D', body) => return Row::from_query(body).map(Some),
+                (b'Z' | b'W', _) => return Ok(None),
+                _ => {}
+            }
+        }
+    }
+
+    /// Waits for the next message of the stream. Cancelling it loses nothing.
+    pub(super) async fn receive_copy(&mut self) -> Result<Bytes, Error> {
+        loop {
+            match self.receive().await? {
+                (b'd', body) => return Ok(body),
+                (b'c' | b'C', _) => {
+                    return Err(Error::new(
+                        "PostgreSQL ended the replication, as it does when it shuts down",
+                    ));
+                }
+                _ => {}
+            }
+        }
+    }
+
+    pub(super) async fn send_copy(&mut self, data: &[u8]) -> Result<(), Error> {
+        frontend::CopyData::new(data)?.write(&mut self.output);
+        self.flush().await
+    }
+
+    async fn flush(&mut self) -> Result<(), Error> {
+        self.socket.write_all_buf(&mut self.output).await.context(LOST)?;
+        self.socket.flush().await.context(LOST)
+    }
+
+    async fn receive(&mut self) -> Result<(u8, Bytes), Error> {
+        loop {
+            if let Some(&[tag, size @ ..]) = self.input.first_chunk::<5>() {
+                let size = u32::from_be_bytes(size) as usize;
+                if !(4..=MESSAGE_BYTES_MAX).contains(&size) {
+                    return Err(malformed(size));
+                }
+                if self.input.len() > size {
+                    let body = self.input.split_to(size + 1).freeze().slice(5..);
+                    return if tag == b'E' { Err(server_error(&body)) } else { Ok((tag, body)) };
+                }
+            }
+            self.input.reserve(READ_BYTES);
+            if self.socket.read_buf(&mut self.input).await.context(LOST)? == 0 {
+                return Err(Error::new(LOST));
+            }
+        }
+    }
+}
+
+/// Joins the message, the detail and the hint of an `ErrorResponse`.
+fn server_error(body: &[u8]) -> Error {
+    let text = String::from_utf8_lossy(body);
+    let message = text
+        .split('\0')
+        .filter_map(|field| field.strip_prefix(['M', 'D', 'H']))
+        .collect::<Vec<_>>()
+        .join("; ");
+    let is_undefined = text.split('\0').any(|field| matches!(field, "C42P01" | "C42703"));
+    Error::of_class(if is_undefined { UNDEFINED } else { "java.sql.SQLException" }, message)
+}

@@ -1,0 +1,248 @@
+//! Follows the replication stream, and tells PostgreSQL which part of its log it may drop.
+
+use std::collections::{HashMap, VecDeque};
+use std::time::{Duration, Instant};
+
+use klamm_connect::data::{Map, Value};
+use klamm_connect::{Error, SourceRecord};
+use postgres_protocol::escape::escape_identifier;
+
+use super::connection::Connection;
+use super::pgoutput::{Message, Relation, Row, Transaction, malformed, status_update};
+use super::table::{Origin, Table};
+use super::toast::Lookup;
+use super::{Capture, catalog};
+use crate::limits::{BATCH_RECORDS, REQUEST_TIMEOUT, WRITE_BYTES};
+use crate::source::Outbox;
+
+/// Status updates also keep the connection alive while the task is paused.
+const STATUS_INTERVAL: Duration = Duration::from_secs(1);
+const CHECKPOINTS_MAX: usize = 10_000;
+
+/// A record's place in the stream. Transactions arrive in commit order, and their changes in log order.
+#[derive(Clone, Copy, Default, PartialEq, PartialOrd)]
+pub(super) struct Position {
+    commit_lsn: i64,
+    lsn: i64,
+    /// Counts the records of one log entry: `COPY` puts many rows into one, and a delete has a tombstone.
+    sequence: i64,
+}
+
+impl Position {
+    /// `None` for an offset within the snapshot.
+    pub(super) fn from_offset(offset: &Map) -> Option<Self> {
+        let number = |name| offset.get(name).and_then(Value::as_i64);
+        Some(Self {
+            commit_lsn: number("commit_lsn")?,
+            lsn: number("lsn").unwrap_or(0),
+            sequence: number("sequence").unwrap_or(0),
+        })
+    }
+
+    pub(super) fn to_offset(self) -> Map {
+        Map::from([
+            ("commit_lsn", self.commit_lsn.into()),
+            ("lsn", self.lsn.into()),
+            ("sequence", self.sequence.into()),
+        ])
+    }
+}
+
+pub(super) struct Stream<'c> {
+    capture: &'c Capture,
+    connection: Connection,
+    lookup: Lookup<'c>,
+    outbox: Outbox,
+    /// By id; `None` for a table that is published but not captured.
+    tables: HashMap<u32, Option<Table<'c>>>,
+    transaction: Option<Transaction>,
+    /// Records up to here were delivered before the task started.
+    resumed: Position,
+    position: Position,
+    batch: Vec<SourceRecord>,
+    batch_bytes: usize,
+    /// Once so many records are stored, the slot may advance to this position.
+    checkpoints: VecDeque<(u64, i64)>,
+    stored_lsn: i64,
+}
+
+impl<'c> Stream<'c> {
+    pub(super) fn new(
+        capture: &'c Capture,
+        connection: Connection,
+        outbox: Outbox,
+        resumed: Position,
+        slot_lsn: i64,
+    ) -> Self {
+        Self {
+            capture,
+            connection,
+            lookup: Lookup::new(&capture.server),
+            outbox,
+            tables: HashMap::new(),
+            transaction: None,
+            resumed,
+            position: Position::default(),
+            batch: Vec::new(),
+            batch_bytes: 0,
+            checkpoints: VecDeque::new(),
+            stored_lsn: slot_lsn,
+        }
+    }
+
+    pub(super) async fn run(mut self) -> Result<(), Error> {
+        self.start().await?;
+        let (mut ticks, mut active) = (tokio::time::interval(STATUS_INTERVAL), Instant::now());
+        loop {
+            let has_room = self.batch.len() < BATCH_RECORDS && self.batch_bytes < WRITE_BYTES;
+            tokio::select! {
+                biased;
+                _ = ticks.tick() => {
+                    if has_room && active.elapsed() > REQUEST_TIMEOUT {
+                        return Err(Error::new("PostgreSQL has not answered for five minutes"));
+                    }
+                    self.report(has_room).await?;
+                    continue;
+                }
+                bytes = self.connection.receive_copy(), if has_room => self.handle(Message::parse(bytes?)?).await?,
+                () = self.outbox.ready(), if !self.batch.is_empty() => {
+                    self.outbox.send(std::mem::take(&mut self.batch)).await?;
+                    self.batch_bytes = 0;
+                }
+            }
+            active = Instant::now();
+        }
+    }
+
+    async fn start(&mut self) -> Result<(), Error> {
+        let (slot, lsn) = (&self.capture.slot, self.resumed.commit_lsn);
+        // PostgreSQL would silently skip all changes up to a position that it has not reached.
+        let end = self.connection.query("IDENTIFY_SYSTEM").await?;
+        if end.first().and_then(|row| parse_lsn(row.text(2))).is_some_and(|end| end < lsn) {
+            return Err(Error::new(
+                "the stored offset lies beyond the end of PostgreSQL's log, as after a restore; reset the connector's offsets",
+            ));
+        }
+        let publication = escape_identifier(&self.capture.publication).replace('\'', "''");
+        let start = format!("{:X}/{:X}", lsn >> 32, lsn as u32);
+        let options = format!("proto_version '1', publication_names '{publication}'");
+        self.connection
+            .query(&format!("START_REPLICATION SLOT \"{slot}\" LOGICAL {start} ({options})"))
+            .await
+            .map(drop)
+    }
+
+    async fn handle(&mut self, message: Message) -> Result<(), Error> {
+        match message {
+            Message::Keepalive { lsn, wants_reply } => {
+                // Without this, the slot of quiet tables would keep the log of all others.
+                if self.transaction.is_none() {
+                    self.checkpoint(lsn);
+                }
+                if wants_reply {
+                    self.report(false).await?;
+                }
+            }
+            Message::Begin(transaction) => self.transaction = Some(transaction),
+            Message::Commit { end_lsn } => {
+                self.transaction = None;
+                self.checkpoint(end_lsn);
+            }
+            Message::Relation(relation) => self.define(relation).await?,
+            Message::Change { op, lsn, table, old, new } if !self.skips(op) => {
+                self.change(op, lsn, table, old, new).await?
+            }
+            Message::Truncate { lsn, tables } => {
+                tables.into_iter().try_for_each(|table| self.truncate(lsn, table))?
+            }
+            Message::Change { .. } | Message::Other => {}
+        }
+        Ok(())
+    }
+
+    fn skips(&self, op: &str) -> bool {
+        self.capture.skipped_operations.iter().any(|skipped| skipped == op)
+    }
+
+    async fn define(&mut self, mut relation: Relation) -> Result<(), Error> {
+        let is_captured = self.capture.includes(&relation.schema, &relation.name);
+        if is_captured && relation.has_full_identity {
+            let key = catalog::key(self.lookup.connection().await?, relation.id).await?;
+            relation.columns.iter_mut().for_each(|column| column.is_key = key.contains(&column.name));
+        }
+        self.tables.insert(relation.id, is_captured.then(|| Table::new(relation, self.capture)));
+        Ok(())
+    }
+
+    async fn change(
+        &mut self,
+        op: &str,
+        lsn: i64,
+        table: u32,
+        old: Option<Row>,
+        mut new: Option<Row>,
+    ) -> Result<(), Error> {
+        let (transaction, table) =
+            self.transaction.zip(self.tables.get(&table)).ok_or_else(|| malformed(()))?;
+        let Some(table) = table else { return Ok(()) };
+        if let Some(new) = &mut new {
+            self.lookup.complete(&table.relation, transaction.id, old.as_ref(), new).await?;
+        }
+        for record in table.change(old.as_ref(), new.as_ref(), op == "u", origin(transaction, lsn))? {
+            self.push(record, transaction.commit_lsn, lsn);
+        }
+        Ok(())
+    }
+
+    fn truncate(&mut self, lsn: i64, table: u32) -> Result<(), Error> {
+        let (Some(transaction), Some(Some(table))) = (self.transaction, self.tables.get(&table)) else {
+            return Ok(());
+        };
+        if self.skips("t") {
+            tracing::warn!(
+                "{} was truncated; sinks keep its rows, because skipped.operations has t",
+                table.relation.name
+            );
+        } else {
+            self.push(table.event("t", None, None, origin(transaction, lsn))?, transaction.commit_lsn, lsn);
+        }
+        Ok(())
+    }
+
+    fn push(&mut self, record: SourceRecord, commit_lsn: i64, lsn: i64) {
+        let sequence = if self.position.lsn == lsn { self.position.sequence + 1 } else { 0 };
+        self.position = Position { commit_lsn, lsn, sequence };
+        if self.position > self.resumed {
+            self.batch_bytes += crate::sink::memory_size(&record.value.value);
+            self.batch.push(record.at(self.capture.partition(), self.position.to_offset()));
+        }
+    }
+
+    fn checkpoint(&mut self, lsn: i64) {
+        let count = self.outbox.sent + self.batch.len() as u64;
+        self.checkpoints.pop_back_if(|(last, _)| *last == count);
+        // Dropping every other one only delays the slot.
+        if self.checkpoints.len() == CHECKPOINTS_MAX {
+            self.checkpoints = self.checkpoints.iter().copied().step_by(2).collect();
+        }
+        self.checkpoints.push_back((count, lsn));
+    }
+
+    async fn report(&mut self, wants_reply: bool) -> Result<(), Error> {
+        let stored = *self.outbox.stored.borrow();
+        while let Some((_, lsn)) = self.checkpoints.pop_front_if(|(count, _)| *count <= stored) {
+            self.stored_lsn = self.stored_lsn.max(lsn);
+        }
+        let received_lsn = self.checkpoints.back().map_or(self.stored_lsn, |(_, lsn)| *lsn);
+        self.connection.send_copy(&status_update(received_lsn, self.stored_lsn, wants_reply)).await
+    }
+}
+
+fn origin(transaction: Transaction, lsn: i64) -> Origin {
+    Origin { lsn, time_us: transaction.time_us, transaction: Some(transaction.id) }
+}
+
+fn parse_lsn(text: &str) -> Option<i64> {
+    let (high, low) = text.split_once('/')?;
+    i64::from_str_radix(&format!("{high}{low:0>8}"), 16).ok()
+}

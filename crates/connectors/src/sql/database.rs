@@ -1,0 +1,189 @@
+//! One connection to a database of any dialect. Statements go out as text, and values come back as text.
+
+use futures_util::future::BoxFuture;
+use klamm_connect::config::{Config, ConfigDef, Setting};
+use klamm_connect::{Context, Error};
+use sqlx::{AssertSqlSafe, Column, ConnectOptions, Executor, Row, TypeInfo};
+use tokio::time::timeout;
+
+use super::dialect::Dialect;
+use crate::limits::{CONNECT_TIMEOUT, REQUEST_TIMEOUT};
+use crate::sink::is_data;
+
+pub(super) struct Database {
+    pub(super) dialect: Dialect,
+    driver: Box<dyn Driver>,
+    /// Taken out while a statement runs, so that a cancelled one closes it.
+    session: Option<Box<dyn Session>>,
+}
+
+pub(super) type Cells = Vec<Option<Vec<u8>>>;
+
+pub(super) struct Rows {
+    /// Names and type names; empty if there are no rows.
+    pub(super) columns: Vec<(String, String)>,
+    pub(super) rows: Vec<Cells>,
+}
+
+impl Database {
+    pub(super) fn config() -> ConfigDef {
+        ConfigDef::new()
+            .define(
+                Setting::password("connection.url")
+                    .doc("postgresql://host/database, mysql://host/database or sqlite:FILE."),
+            )
+            .define(Setting::string("connection.user").optional().doc("The user, unless the URL has one."))
+            .define(Setting::password("connection.password").optional().doc("The user's password."))
+    }
+
+    pub(super) fn new(config: &Config) -> Result<Self, Error> {
+        const INVALID: &str = "connection.url is not valid";
+        let url = url_with_login(config)?;
+        let (dialect, driver): (_, Box<dyn Driver>) = match url.split(':').next().unwrap_or_default() {
+            #[cfg(feature = "postgres")]
+            "postgres" | "postgresql" => (
+                Dialect::Postgres,
+                Box::new(url.parse::<sqlx::postgres::PgConnectOptions>().context(INVALID)?),
+            ),
+            #[cfg(feature = "mysql")]
+            "mysql" | "mariadb" => (
+                Dialect::MySql,
+                Box::new(
+                    url.parse::<sqlx::mysql::MySqlConnectOptions>().context(INVALID)?.charset("utf8mb4"),
+                ),
+            ),
+            #[cfg(feature = "sqlite")]
+            "sqlite" => {
+                let creates = config.get::<Option<bool>>("auto.create")? == Some(true);
+                (
+                    Dialect::Sqlite,
+                    Box::new(
+                        url.parse::<sqlx::sqlite::SqliteConnectOptions>()
+                            .context(INVALID)?
+                            .create_if_missing(creates),
+                    ),
+                )
+            }
+            _ => {
+                return Err(Error::config(
+                    "connection.url must begin with postgresql:, mysql: or sqlite:, and this build must have that driver",
+                ));
+            }
+        };
+        Ok(Self { dialect, driver, session: None })
+    }
+
+    /// Runs statements and returns their rows. After an error no transaction is open.
+    pub(super) async fn query(&mut self, sql: String) -> Result<Rows, Error> {
+        let mut session = match self.session.take() {
+            Some(session) => session,
+            None => {
+                const FAILED: &str = "could not connect to the database";
+                timeout(CONNECT_TIMEOUT, self.driver.open())
+                    .await
+                    .retriable(FAILED)?
+                    .map_err(|error| text(&error))
+                    .retriable(FAILED)?
+            }
+        };
+        let outcome =
+            timeout(REQUEST_TIMEOUT, session.run(sql)).await.retriable("the database did not answer")?;
+        let outcome = outcome.map_err(|error| self.classify(&error));
+        let is_usable = match &outcome {
+            Ok(_) => true,
+            Err(error) => is_data(error) && session.run("ROLLBACK".to_owned()).await.is_ok(),
+        };
+        self.session = is_usable.then_some(session);
+        outcome
+    }
+
+    /// Only a refused value or a violated constraint is the fault of a record. All else may pass, even a missing column.
+    fn classify(&self, error: &sqlx::Error) -> Error {
+        let code = error.as_database_error().and_then(|error| error.code()).unwrap_or_default();
+        let is_data = match self.dialect {
+            // SQLITE_TOOBIG, SQLITE_CONSTRAINT and SQLITE_MISMATCH.
+            Dialect::Sqlite => code.parse::<u32>().is_ok_and(|code| matches!(code & 0xff, 18..=20)),
+            // SQLSTATE: truncated, cardinality, data, integrity, too large.
+            _ => ["01", "21", "22", "23", "54000"].iter().any(|class| code.starts_with(class)),
+        };
+        if is_data { Error::data(text(error)) } else { Error::retriable(text(error)) }
+    }
+}
+
+fn text(error: &sqlx::Error) -> String {
+    error.as_database_error().map_or_else(|| error.to_string(), |error| error.message().to_owned())
+}
+
+fn url_with_login(config: &Config) -> Result<String, Error> {
+    let url = config.get::<String>("connection.url")?.trim_start_matches("jdbc:").to_owned();
+    let Some(mut parsed) = reqwest::Url::parse(&url).ok().filter(|url| url.scheme() != "sqlite") else {
+        return Ok(url);
+    };
+    let no_host = |()| Error::config("connection.url must name a host");
+    // The setters escape all but the percent sign.
+    if let Some(user) = config.get::<Option<String>>("connection.user")? {
+        parsed.set_username(&user.replace('%', "%25")).map_err(no_host)?;
+    }
+    if let Some(password) = config.get::<Option<String>>("connection.password")? {
+        parsed.set_password(Some(&password.replace('%', "%25"))).map_err(no_host)?;
+    }
+    Ok(parsed.into())
+}
+
+trait Driver: Send + Sync {
+    fn open(&self) -> BoxFuture<'_, sqlx::Result<Box<dyn Session>>>;
+}
+
+trait Session: Send {
+    fn run(&mut self, sql: String) -> BoxFuture<'_, sqlx::Result<Rows>>;
+}
+
+macro_rules! driver {
+    ($options:ty, $connection:ty, $cell:expr) => {
+        impl Driver for $options {
+            fn open(&self) -> BoxFuture<'_, sqlx::Result<Box<dyn Session>>> {
+                // Statements hold the users' data.
+                let quiet = self.clone().disable_statement_logging();
+                Box::pin(async move { Ok(Box::new(quiet.connect().await?) as Box<dyn Session>) })
+            }
+        }
+
+        impl Session for $connection {
+            fn run(&mut self, sql: String) -> BoxFuture<'_, sqlx::Result<Rows>> {
+                let rows = self.fetch_all(sqlx::raw_sql(AssertSqlSafe(sql)));
+                Box::pin(async move { collect(&rows.await?, $cell) })
+            }
+        }
+    };
+}
+
+#[cfg(feature = "postgres")]
+driver!(sqlx::postgres::PgConnectOptions, sqlx::PgConnection, |row, index| {
+    Ok(row.try_get_unchecked::<Option<String>, _>(index)?.map(String::into_bytes))
+});
+
+#[cfg(feature = "mysql")]
+driver!(sqlx::mysql::MySqlConnectOptions, sqlx::MySqlConnection, |row, index| row.try_get_unchecked(index));
+
+// SQLite's own text for a float drops digits.
+#[cfg(feature = "sqlite")]
+driver!(sqlx::sqlite::SqliteConnectOptions, sqlx::SqliteConnection, |row, index| {
+    let float = row.try_get::<Option<f64>, _>(index);
+    float
+        .map(|float| float.map(|float| float.to_string().into_bytes()))
+        .or_else(|_| row.try_get_unchecked(index))
+});
+
+fn collect<R: Row>(rows: &[R], cell: fn(&R, usize) -> sqlx::Result<Option<Vec<u8>>>) -> sqlx::Result<Rows> {
+    let columns = rows.first().map(Row::columns).unwrap_or_default();
+    Ok(Rows {
+        columns: columns
+            .iter()
+            .map(|column| (column.name().to_owned(), column.type_info().name().to_owned()))
+            .collect(),
+        rows: rows
+            .iter()
+            .map(|row| (0..row.len()).map(|index| cell(row, index)).collect())
+            .collect::<Result<_, _>>()?,
+    })
+}

@@ -1,0 +1,232 @@
+//! The differences between the databases. Every name and value in a statement is quoted here.
+//!
+//! Values are literals and not parameters, because PostgreSQL converts a literal to whatever type its column has, and
+//! because a whole batch then takes one round trip. The quoting holds in every mode of a server.
+
+use klamm_connect::Error;
+use klamm_connect::data::{Schema, Type, Value};
+
+use crate::change::Typed;
+use crate::types::{Kind, moment_text, to_hex};
+
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Dialect {
+    Postgres,
+    MySql,
+    Sqlite,
+}
+
+/// A table's name, after that of its schema or database if it has one.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(super) struct TableName(pub(super) Option<String>, pub(super) String);
+
+impl TableName {
+    pub(super) fn parse(text: &str) -> Self {
+        text.split_once('.').map_or_else(
+            || Self(None, text.to_owned()),
+            |(schema, name)| Self(Some(schema.to_owned()), name.to_owned()),
+        )
+    }
+}
+
+impl Dialect {
+    /// SQLite gets backticks too, since it reads an unknown name in double quotes as a string.
+    pub(super) fn name(self, name: &str) -> String {
+        let quote = if self == Self::Postgres { "\"" } else { "`" };
+        [quote, &name.replace(quote, &quote.repeat(2)), quote].concat()
+    }
+
+    /// Refuses a name that the database would cut short or not accept.
+    pub(super) fn check_name(self, name: &str) -> Result<(), Error> {
+        let is_too_long = match self {
+            Self::Postgres => name.len() > 63,
+            Self::MySql => name.chars().count() > 64,
+            Self::Sqlite => false,
+        };
+        if name.is_empty() || is_too_long || name.contains('\0') {
+            return Err(Error::data(format!("{name:?} cannot be the name of a table or column")));
+        }
+        Ok(())
+    }
+
+    /// Returns the form in which the database compares names of columns.
+    pub(super) fn folded(self, name: &str) -> String {
+        if self == Self::Postgres { name.to_owned() } else { name.to_ascii_lowercase() }
+    }
+
+    pub(super) fn table(self, TableName(schema, name): &TableName) -> String {
+        schema.iter().chain([name]).map(|part| self.name(part)).collect::<Vec<_>>().join(".")
+    }
+
+    pub(super) fn string(self, text: &str) -> String {
+        match self {
+            // The server then refuses the NUL character as bad data.
+            Self::Postgres => {
+                format!("E'{}'", text.replace('\\', "\\\\").replace('\'', "''").replace('\0', "\\000"))
+            }
+            Self::MySql if text.contains(['\\', '\0']) => format!("_utf8mb4 X'{}'", to_hex(text.as_bytes())),
+            Self::Sqlite if text.contains('\0') => format!("CAST(X'{}' AS TEXT)", to_hex(text.as_bytes())),
+            _ => format!("'{}'", text.replace('\'', "''")),
+        }
+    }
+
+    pub(super) fn literal(self, field: Typed<'_>) -> String {
+        if self == Self::MySql
+            && kind(field) == Some(Kind::Instant)
+            && let Some(us) = Kind::Instant.micros(field.value)
+        {
+            return self.string(&moment_text(us, Some("")));
+        }
+        match field.value {
+            Value::Null => "NULL".to_owned(),
+            _ if self == Self::Postgres => self.string(&postgres_text(field)),
+            Value::Bytes(bytes) => format!("X'{}'", to_hex(bytes)),
+            Value::Boolean(truth) => u8::from(*truth).to_string(),
+            _ if field.readable().as_f64().is_some_and(f64::is_finite) => field.text(),
+            _ => self.string(&field.text()),
+        }
+    }
+
+    /// Returns the type for a new column; `None` for a null without a schema.
+    pub(super) fn column_type(self, field: Typed<'_>, is_key: bool) -> Option<String> {
+        Some(match (self, array_items(field), kind(field)?) {
+            (Self::Postgres, Some(items), _) => {
+                format!("{}[]", self.type_name(Kind::of_schema(items), false))
+            }
+            (Self::Postgres, _, Kind::Decimal { precision: Some(precision), scale }) => {
+                format!("numeric({precision},{scale})")
+            }
+            (Self::MySql, _, Kind::Decimal { precision, scale }) => {
+                format!("DECIMAL({},{scale})", precision.unwrap_or(65).min(65))
+            }
+            (_, _, kind) => self.type_name(kind, is_key).to_owned(),
+        })
+    }
+
+    fn type_name(self, kind: Kind, is_key: bool) -> &'static str {
+        let names = match kind {
+            Kind::Boolean => ["boolean", "BOOLEAN", "BOOLEAN"],
+            Kind::Int16 => ["smallint", "SMALLINT", "INTEGER"],
+            Kind::Int32 => ["integer", "INT", "INTEGER"],
+            Kind::Int64 => ["bigint", "BIGINT", "INTEGER"],
+            Kind::Float32 => ["real", "FLOAT", "REAL"],
+            Kind::Float64 => ["double precision", "DOUBLE", "REAL"],
+            // MySQL's default collation would take `a` and `A` for one key.
+            Kind::Text if is_key => ["text", "VARCHAR(255) COLLATE utf8mb4_bin", "TEXT"],
+            Kind::Text => ["text", "LONGTEXT CHARACTER SET utf8mb4", "TEXT"],
+            Kind::Bytes if is_key => ["bytea", "VARBINARY(255)", "BLOB"],
+            Kind::Bytes => ["bytea", "LONGBLOB", "BLOB"],
+            // SQLite's NUMERIC would round to a float.
+            Kind::Decimal { .. } | Kind::Numeric => ["numeric", "DECIMAL(65,30)", "TEXT"],
+            Kind::Json => ["jsonb", "JSON", "TEXT"],
+            Kind::Uuid => ["uuid", "CHAR(36)", "TEXT"],
+            Kind::Date => ["date", "DATE", "TEXT"],
+            Kind::Time => ["time", "TIME(6)", "TEXT"],
+            Kind::Timestamp => ["timestamp", "DATETIME(6)", "TEXT"],
+            Kind::Instant => ["timestamptz", "DATETIME(6)", "TEXT"],
+        };
+        names[self as usize]
+    }
+
+    /// Returns the kind for the driver's name of a type.
+    pub(super) fn kind_of(self, type_name: &str) -> Kind {
+        match (self, type_name) {
+            (Self::Sqlite, "BOOLEAN") | (_, "BOOL") => Kind::Boolean,
+            (_, "INTEGER" | "INT8" | "BIGINT" | "INT UNSIGNED") => Kind::Int64,
+            (_, "REAL" | "FLOAT8" | "DOUBLE") => Kind::Float64,
+            (_, "BYTEA" | "BINARY" | "VARBINARY" | "BIT" | "GEOMETRY") => Kind::Bytes,
+            _ if type_name.ends_with("BLOB") => Kind::Bytes,
+            (Self::Sqlite, _) => Kind::Text,
+            // MySQL's BOOLEAN is a TINYINT and may hold any of its numbers.
+            (_, "INT2" | "BOOLEAN" | "TINYINT" | "TINYINT UNSIGNED" | "SMALLINT" | "YEAR") => Kind::Int16,
+            (_, "INT4" | "INT" | "SMALLINT UNSIGNED" | "MEDIUMINT" | "MEDIUMINT UNSIGNED") => Kind::Int32,
+            (_, "FLOAT4" | "FLOAT") => Kind::Float32,
+            (_, "NUMERIC" | "DECIMAL" | "BIGINT UNSIGNED") => Kind::Numeric,
+            (_, "JSON" | "JSONB") => Kind::Json,
+            (_, "UUID") => Kind::Uuid,
+            (_, "DATE") => Kind::Date,
+            (Self::Postgres, "TIME") => Kind::Time,
+            (Self::Postgres, "TIMESTAMP") | (_, "DATETIME") => Kind::Timestamp,
+            (_, "TIMESTAMP" | "TIMESTAMPTZ") => Kind::Instant,
+            _ => Kind::Text,
+        }
+    }
+
+    /// Returns the query for the names of a table's columns. It finds none if the table is missing.
+    /// MySQL also says which are integers, since it rounds a fraction for them without an error.
+    pub(super) fn columns_query(self, table: &TableName) -> String {
+        let name = self.string(&table.1);
+        match self {
+            Self::Postgres => format!(
+                "SELECT attname::text FROM pg_attribute WHERE attrelid = to_regclass({}) AND attnum > 0 AND NOT attisdropped",
+                self.string(&self.table(table))
+            ),
+            Self::MySql => format!(
+                "SELECT column_name, data_type LIKE '%int' FROM information_schema.columns WHERE table_name = {name} AND table_schema = {}",
+                table.0.as_ref().map_or_else(|| "DATABASE()".to_owned(), |schema| self.string(schema))
+            ),
+            Self::Sqlite => format!("SELECT name FROM pragma_table_info({name})"),
+        }
+    }
+
+    /// Returns the clause that makes an `INSERT` an upsert, from quoted names. There is at least one key.
+    pub(super) fn upsert(self, keys: &[String], others: &[String]) -> String {
+        let assign = |name: &String| {
+            if self == Self::MySql {
+                format!("{name} = VALUES({name})")
+            } else {
+                format!("{name} = excluded.{name}")
+            }
+        };
+        let assignments =
+            if others.is_empty() { keys } else { others }.iter().map(assign).collect::<Vec<_>>().join(", ");
+        match self {
+            Self::MySql => format!(" ON DUPLICATE KEY UPDATE {assignments}"),
+            _ => format!(" ON CONFLICT ({}) DO UPDATE SET {assignments}", keys.join(", ")),
+        }
+    }
+
+    /// Returns the condition that a quoted column lies in a second that ended at least `seconds` ago.
+    pub(super) fn is_older(self, column: &str, seconds: u64) -> String {
+        match self {
+            Self::Postgres => {
+                format!("{column} < date_trunc('second', now()) - interval '{seconds} seconds'")
+            }
+            Self::MySql => format!("{column} < NOW() - INTERVAL {seconds} SECOND"),
+            // A number that is too large for seconds is in milliseconds.
+            Self::Sqlite => {
+                format!("coalesce(unixepoch({column}, 'auto'), {column} / 1000) < unixepoch() - {seconds}")
+            }
+        }
+    }
+}
+
+fn kind(field: Typed<'_>) -> Option<Kind> {
+    field.schema.map(Kind::of_schema).or_else(|| Kind::of_value(field.value))
+}
+
+/// Returns the schema of the items, if PostgreSQL stores the field as an array and not as JSON.
+fn array_items(field: Typed<'_>) -> Option<&Schema> {
+    field
+        .schema
+        .filter(|schema| schema.kind() == Type::Array)?
+        .value_schema()
+        .filter(|items| items.kind().is_primitive())
+}
+
+fn postgres_text(field: Typed<'_>) -> String {
+    match field.value {
+        Value::Bytes(bytes) => format!("\\x{}", to_hex(bytes)),
+        Value::Array(items) if array_items(field).is_some() => {
+            let quoted = items.iter().map(|item| match item {
+                Value::Null => "NULL".to_owned(),
+                _ => format!(
+                    "\"{}\"",
+                    postgres_text(field.item(item)).replace('\\', "\\\\").replace('"', "\\\"")
+                ),
+            });
+            format!("{{{}}}", quoted.collect::<Vec<_>>().join(","))
+        }
+        _ => field.text(),
+    }
+}

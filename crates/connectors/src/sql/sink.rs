@@ -1,0 +1,243 @@
+//! The SQL sink: applies a batch in one transaction, in the order of its records.
+
+use std::collections::{HashMap, HashSet};
+
+use klamm_connect::config::{Config, ConfigDef, Setting};
+use klamm_connect::{Context, Error, SinkRecord};
+
+use super::database::Database;
+use super::dialect::TableName;
+use super::row::{Cell, KeyMode, Layout};
+use crate::change::Change;
+use crate::sink::{Writer, expand};
+
+pub(crate) struct SqlSink {
+    database: Database,
+    layout: Layout,
+    table: TableName,
+    upserts: bool,
+    deletes: bool,
+    creates: bool,
+    evolves: bool,
+    /// The folded names of the columns of existing tables, and whether each drops fractions. Any error clears it.
+    tables: HashMap<TableName, HashMap<String, bool>>,
+}
+
+impl Writer for SqlSink {
+    fn config() -> ConfigDef {
+        let key_mode = Setting::string("pk.mode").default("none").one_of(&[
+            "none",
+            "kafka",
+            "record_key",
+            "record_value",
+        ]);
+        Database::config()
+            .define(
+                Setting::string("table.name.format")
+                    .default("${topic}")
+                    .non_empty()
+                    .doc("The table; it may hold ${topic} or ${table}."),
+            )
+            .define(
+                Setting::string("insert.mode")
+                    .default("insert")
+                    .one_of(&["insert", "upsert"])
+                    .doc("insert or upsert."),
+            )
+            .define(
+                key_mode.doc("Where the primary key comes from: none, kafka, record_key or record_value."),
+            )
+            .define(Setting::list("pk.fields").default("").doc("The columns of the primary key."))
+            .define(
+                Setting::boolean("delete.enabled")
+                    .default("false")
+                    .doc("Tombstones and delete events delete rows."),
+            )
+            .define(Setting::boolean("auto.create").default("false").doc("Creates missing tables."))
+            .define(Setting::boolean("auto.evolve").default("false").doc("Adds missing columns."))
+    }
+
+    fn new(config: &Config) -> Result<Self, Error> {
+        let database = Database::new(config)?;
+        let layout = Layout::new(config, database.dialect)?;
+        let (upserts, deletes) =
+            (config.get::<String>("insert.mode")? == "upsert", config.get("delete.enabled")?);
+        if upserts && layout.mode == KeyMode::None {
+            return Err(Error::config("insert.mode=upsert needs a primary key; set pk.mode"));
+        }
+        if deletes && layout.mode != KeyMode::RecordKey {
+            return Err(Error::config("delete.enabled needs pk.mode=record_key"));
+        }
+        let (table, tables) = (TableName::parse(&config.get::<String>("table.name.format")?), HashMap::new());
+        Ok(Self {
+            database,
+            layout,
+            table,
+            upserts,
+            deletes,
+            creates: config.get("auto.create")?,
+            evolves: config.get("auto.evolve")?,
+            tables,
+        })
+    }
+
+    async fn connect(&mut self) -> Result<(), Error> {
+        self.database.query("SELECT 1".to_owned()).await.map(drop)
+    }
+
+    async fn write(&mut self, records: &[SinkRecord]) -> Result<(), Error> {
+        let outcome = async {
+            let mut script = Script::default();
+            for record in records {
+                self.add(record, &mut script).await?;
+            }
+            self.database.query(script.finish()).await
+        };
+        outcome.await.map(drop).inspect_err(|_| self.tables.clear())
+    }
+}
+
+impl SqlSink {
+    async fn add(&mut self, record: &SinkRecord, script: &mut Script) -> Result<(), Error> {
+        let dialect = self.database.dialect;
+        let table = TableName(self.table.0.clone(), expand(&self.table.1, &record.topic));
+        dialect.check_name(&table.1)?;
+        let exists = self.look_up(&table).await?;
+        match Change::of(record) {
+            Change::Put(row) => {
+                let mut cells = self.layout.cells(record, Some(row))?;
+                self.fit(&table, &mut cells).await?;
+                self.insert(&table, &cells, script);
+            }
+            _ if !self.deletes || !exists => {}
+            Change::Delete => {
+                let key = self.layout.cells(record, None)?;
+                let conditions: Vec<_> = key
+                    .iter()
+                    .map(|cell| format!("{} = {}", dialect.name(&cell.name), cell.literal))
+                    .collect();
+                script.statement(&format!(
+                    "DELETE FROM {} WHERE {}",
+                    dialect.table(&table),
+                    conditions.join(" AND ")
+                ));
+            }
+            Change::Truncate => script.statement(&format!("DELETE FROM {}", dialect.table(&table))),
+        }
+        Ok(())
+    }
+
+    /// Returns whether the table exists. Fails if it is missing and may not be created.
+    async fn look_up(&mut self, table: &TableName) -> Result<bool, Error> {
+        let dialect = self.database.dialect;
+        if !self.tables.contains_key(table) {
+            let rows = self.database.query(dialect.columns_query(table)).await?.rows;
+            if rows.is_empty() {
+                let missing = format!(
+                    "the table {} does not exist; create it or set auto.create=true",
+                    dialect.table(table)
+                );
+                return if self.creates { Ok(false) } else { Err(Error::new(missing)) };
+            }
+            let columns = rows.iter().filter_map(|row| {
+                let mut texts = row.iter().flatten().map(|cell| String::from_utf8_lossy(cell));
+                Some((dialect.folded(&texts.next()?), texts.any(|flag| flag == "1")))
+            });
+            self.tables.insert(table.clone(), columns.collect());
+        }
+        Ok(true)
+    }
+
+    /// Creates the table or the columns that the cells need. A null of unknown type needs none and is dropped.
+    async fn fit(&mut self, table: &TableName, cells: &mut Vec<Cell>) -> Result<(), Error> {
+        let (dialect, known) = (self.database.dialect, self.tables.get(table));
+        let rounds = |cell: &Cell| known?.get(&dialect.folded(&cell.name)).copied();
+        if let Some(cell) = cells.iter().find(|cell| rounds(cell) == Some(true) && cell.has_fraction()) {
+            return Err(Error::data(format!(
+                "the integer column {} would round {}; change its type",
+                cell.name, cell.literal
+            )));
+        }
+        let is_known = |cell: &Cell| rounds(cell).is_some();
+        cells.retain(|cell| cell.column_type.is_some() || is_known(cell));
+        let missing = cells.iter().filter(|cell| !is_known(cell));
+        let mut columns: Vec<_> = missing
+            .filter_map(|cell| Some(format!("{} {}", dialect.name(&cell.name), cell.column_type.as_ref()?)))
+            .collect();
+        let name = dialect.table(table);
+        let statements = match known {
+            _ if cells.is_empty() => return Err(Error::data("its value has no fields")),
+            _ if columns.is_empty() => return Ok(()),
+            None => {
+                let keys = self.names(cells, true);
+                columns.extend((!keys.is_empty()).then(|| format!("PRIMARY KEY ({})", keys.join(", "))));
+                format!("CREATE TABLE IF NOT EXISTS {name} ({})", columns.join(", "))
+            }
+            Some(_) if self.evolves => {
+                columns.iter().map(|column| format!("ALTER TABLE {name} ADD COLUMN {column};")).collect()
+            }
+            Some(_) => {
+                return Err(Error::data(format!(
+                    "the table {name} has no column {}; add it or set auto.evolve=true",
+                    columns[0]
+                )));
+            }
+        };
+        tracing::info!("running {statements:?}");
+        // A race with another task shows as a violated constraint of the catalog, which is not the record's fault.
+        self.database.query(statements).await.retriable(format!("could not create or extend {name}"))?;
+        self.tables.remove(table);
+        Ok(())
+    }
+
+    fn insert(&self, table: &TableName, cells: &[Cell], script: &mut Script) {
+        let dialect = self.database.dialect;
+        let (keys, others) = (self.names(cells, true), self.names(cells, false));
+        let head = format!(
+            "INSERT INTO {} ({}) VALUES ",
+            dialect.table(table),
+            [&keys[..], &others].concat().join(", ")
+        );
+        let literals: Vec<_> = cells.iter().map(|cell| cell.literal.as_str()).collect();
+        let key = self.upserts.then(|| literals[..keys.len()].join(","));
+        // PostgreSQL refuses an upsert that names a row twice.
+        if script.head == head && key.as_ref().is_none_or(|key| !script.keys.contains(key)) {
+            script.text.push(',');
+        } else {
+            script.statement(&head);
+            (script.head, script.tail) =
+                (head, if self.upserts { dialect.upsert(&keys, &others) } else { String::new() });
+        }
+        script.keys.extend(key);
+        script.text.extend(["(", &literals.join(","), ")"]);
+    }
+
+    fn names(&self, cells: &[Cell], is_key: bool) -> Vec<String> {
+        cells
+            .iter()
+            .filter(|cell| cell.is_key == is_key)
+            .map(|cell| self.database.dialect.name(&cell.name))
+            .collect()
+    }
+}
+
+/// The statements of a transaction. The last one may be an `INSERT` that takes further rows.
+#[derive(Default)]
+struct Script {
+    text: String,
+    /// The open `INSERT`: its text before and after the rows, and their keys.
+    head: String,
+    tail: String,
+    keys: HashSet<String>,
+}
+
+impl Script {
+    fn statement(&mut self, start: &str) {
+        let Self { text, tail, .. } = std::mem::take(self);
+        self.text = text + &tail + ";\n" + start;
+    }
+
+    fn finish(self) -> String {
+        format!("BEGIN{}{};\nCOMMIT", self.text, self.tail)
+    }
+}

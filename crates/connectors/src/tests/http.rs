@@ -1,0 +1,61 @@
+//! The HTTP sink and source against a scripted server.
+
+use axum::http::{StatusCode, Uri};
+use tokio::sync::mpsc;
+
+use super::*;
+use crate::http::{HttpSink, Poller};
+use crate::sink::Sink;
+
+/// Gives these answers and then 503. Returns the setting for its URL, and the requests as URI and body.
+async fn server(answers: &'static [(u16, &str)]) -> (String, mpsc::UnboundedReceiver<String>) {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let setting = format!("connection.url=http://{}", listener.local_addr().unwrap());
+    let (sender, requests) = mpsc::unbounded_channel();
+    let answers = std::sync::Arc::new(std::sync::Mutex::new(answers.iter().copied()));
+    let routes = axum::Router::new().fallback(move |uri: Uri, body: String| async move {
+        let _ = sender.send(format!("{uri} {body}"));
+        let (status, body) = answers.lock().unwrap().next().unwrap_or((503, "closed"));
+        (StatusCode::from_u16(status).unwrap(), body)
+    });
+    tokio::spawn(axum::serve(listener, routes).into_future());
+    (setting, requests)
+}
+
+#[tokio::test]
+async fn a_retry_repeats_only_the_failed_batch_and_retries_end() {
+    let (url, mut requests) = server(&[(200, ""), (429, ""), (200, "")]).await;
+    let mut task = sink::<Sink<HttpSink>>(&format!("{url}/secret & batch.size=2 & max.retries=1")).await;
+    let batch = records(0, serde_json::json!([1, 2, 3]));
+    assert!(task.put(batch.clone()).await.unwrap_err().is_retriable());
+    task.put(batch.clone()).await.unwrap();
+    assert_eq!(
+        [(); 3].map(|()| requests.try_recv().unwrap()),
+        ["/secret [1,2]", "/secret [3]", "/secret [3]"]
+    );
+
+    assert!(task.put(batch.clone()).await.unwrap_err().is_retriable());
+    let error = task.put(batch).await.unwrap_err();
+    assert!(!error.is_retriable() && !error.to_string().contains("secret"));
+}
+
+#[tokio::test]
+async fn polling_continues_at_the_stored_cursor() {
+    let (url, mut requests) = server(&[(200, r#"{"data":[{"id":1},{"id":"a&b"}]}"#)]).await;
+    let settings =
+        format!("{url}/?after=${{offset}} & records.pointer=/data & offset.pointer=/id & offset.initial=0");
+    let mut task = source::<Poller>(&settings, &[]).await;
+    let first = take(&mut task, 2).await.unwrap();
+    assert_fails(take(&mut task, 1).await, "503");
+    assert_fails(take(&mut source::<Poller>(&settings, &first).await, 1).await, "503");
+    assert_eq!(
+        [(); 3].map(|()| requests.try_recv().unwrap()),
+        ["/?after=0 ", "/?after=a%26b ", "/?after=a%26b "]
+    );
+}
+
+#[tokio::test]
+async fn an_unchanged_response_is_no_record() {
+    let (url, _) = server(&[(200, "1"), (200, "1"), (200, "2")]).await;
+    assert_eq!(texts(&take(&mut source::<Poller>(&url, &[]).await, 2).await.unwrap()), ["1", "2"]);
+}
