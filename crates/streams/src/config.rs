@@ -6,7 +6,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::error::TopologyError;
+use crate::error::{ProcessResult, TopologyError};
 use crate::runtime::{FailureResponse, RestoreEvent, StreamsError};
 use crate::task::{ErrorHandler, LogAndContinue, LogAndFail};
 
@@ -23,6 +23,8 @@ pub enum ProcessingGuarantee {
 /// Called with the name of each processor that a topology gets, in order.
 pub type ProcessorWrapper = Arc<dyn Fn(&str) + Send + Sync>;
 
+pub(crate) type Interceptor =
+    Arc<dyn Fn(&str, &mut dyn FnMut() -> ProcessResult) -> ProcessResult + Send + Sync>;
 type RestoreListener = Arc<dyn Fn(&RestoreEvent<'_>) + Send + Sync>;
 type FailureHandler = Arc<dyn Fn(&StreamsError) -> FailureResponse + Send + Sync>;
 
@@ -98,6 +100,7 @@ pub struct StreamsConfig {
     pub(crate) restore_listener: Option<RestoreListener>,
     pub(crate) failure_handler: Option<FailureHandler>,
     pub(crate) wrapper: Option<ProcessorWrapper>,
+    pub(crate) interceptor: Option<Interceptor>,
 }
 
 #[derive(Clone)]
@@ -209,6 +212,7 @@ impl StreamsConfig {
             restore_listener: None,
             failure_handler: None,
             wrapper: None,
+            interceptor: None,
         }
     }
 
@@ -322,6 +326,15 @@ impl StreamsConfig {
     /// Is called on the stream threads as stores of active and standby tasks are restored.
     pub fn set_restore_listener(&mut self, listener: impl Fn(&RestoreEvent<'_>) + Send + Sync + 'static) {
         self.restore_listener = Some(Arc::new(listener));
+    }
+
+    /// Runs around every processor for each record, for example to trace or time it. It gets the
+    /// processor's name, and a function that processes the record.
+    pub fn set_processor_interceptor(
+        &mut self,
+        interceptor: impl Fn(&str, &mut dyn FnMut() -> ProcessResult) -> ProcessResult + Send + Sync + 'static,
+    ) {
+        self.interceptor = Some(Arc::new(interceptor));
     }
 
     /// Is told the name of each processor when a topology is built.

@@ -137,8 +137,11 @@ pub enum OperatorError {
     /// Stored bytes are damaged or of a newer version.
     #[error("{0}")]
     Corrupt(String),
+    /// A store cannot take this record.
+    #[error("{0}")]
+    Unstorable(String),
     /// The disk of a persistent store failed.
-    #[error("store failed: {0}")]
+    #[error("store failed: {0}; if its files are damaged, delete the task's folder to have it restored")]
     Storage(String),
 }
 

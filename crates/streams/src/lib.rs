@@ -41,8 +41,8 @@ pub use self::state::{
     VersionedStore, WindowStore,
 };
 pub use self::task::{
-    DeadLetter, Decision, ErrorContext, ErrorHandler, LogAndContinue, LogAndFail, Output, Outputs,
-    PartitionFn, Partitioning, PunctuationId, PunctuationType, RawRecord, SinkTopic, Task, TaskId,
+    DeadLetter, Decision, ErrorContext, ErrorHandler, LogAndContinue, LogAndFail, MulticastFn, Output,
+    Outputs, PartitionFn, Partitioning, PunctuationId, PunctuationType, RawRecord, SinkTopic, Task, TaskId,
     TimestampExtractor, TimestampFn, TopicFn,
 };
 pub use self::test_driver::{ProducedRecord, TestRecord, TopologyTestDriver};

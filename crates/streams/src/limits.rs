@@ -27,10 +27,14 @@ pub(crate) const BUFFERED_BYTES_MAX: usize = 512 << 10;
 pub(crate) const IDLE_MAX: Duration = Duration::from_millis(100);
 /// The pause before a failed look-up or a failed transaction is tried again.
 pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// The pause grows up to this while a thread fails again and again without a commit.
+pub(crate) const RETRY_PAUSE_MAX: Duration = Duration::from_secs(2);
 /// How often partition counts are looked up, and the committed offsets that standbys of source tables follow.
 pub(crate) const LOOKUP_INTERVAL: Duration = Duration::from_secs(30);
 /// How often a thread publishes its metrics.
-pub(crate) const METRICS_INTERVAL: Duration = Duration::from_millis(500);
+pub(crate) const METRICS_INTERVAL: Duration = Duration::from_secs(1);
+/// Rates and averages cover one to two of these, like Kafka's `metrics.sample.window.ms`.
+pub(crate) const METRICS_SAMPLE: Duration = Duration::from_secs(30);
 /// How long a source topic may be missing; the coordinator may not have heard of a new one yet.
 pub(crate) const MISSING_TOPIC_PATIENCE: Duration = Duration::from_secs(10);
 /// How long a closing thread waits for brokers.

@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_streams::{
-    BoxError, Consumed, FixedKeyContext, FixedKeyProcessor, HasSerde, ProcessResult, Record, SharedSerde,
-    StreamsBuilder, StreamsConfig, TestRecord, TimeWindows, TopologyTestDriver, Windowed,
+    BoxError, Consumed, FixedKeyContext, FixedKeyProcessor, HasSerde, ProcessResult, Produced, Record,
+    SharedSerde, StoreBuilder, StreamsBuilder, StreamsConfig, TestRecord, TimeWindows, TopologyError,
+    TopologyTestDriver, Windowed,
 };
 
 #[test]
@@ -62,5 +63,75 @@ fn map_has_kafkas_name() -> Result<(), BoxError> {
     let builder = StreamsBuilder::new();
     builder.stream::<String, String>("in").map(|_, value| (value.clone(), 1_i64)).to("out");
     assert!(builder.build()?.describe().to_string().contains("KSTREAM-MAP-0000000001"));
+    Ok(())
+}
+
+/// Returns the partitions of the records that one record in the topic `in` causes.
+fn partitions_of_outputs(
+    builder: &StreamsBuilder,
+    config: StreamsConfig,
+) -> Result<Vec<Option<i32>>, BoxError> {
+    let mut driver = TopologyTestDriver::new(&builder.build()?, config)?;
+    driver.pipe("in", TestRecord::new("a".to_owned(), String::new(), 0))?;
+    Ok(driver.take_produced().iter().map(|record| record.partition).collect())
+}
+
+#[test]
+fn partitioners_get_the_partition_count_and_may_choose_several() -> Result<(), BoxError> {
+    let builder = StreamsBuilder::new();
+    let input = builder.stream::<String, String>("in");
+    input.to_with("one", Produced::new().partitioner(Arc::new(|_, count| Some(count + 4))));
+    input.to_with("several", Produced::new().multicast(Arc::new(|_, count| vec![0, count])));
+    assert_eq!(partitions_of_outputs(&builder, StreamsConfig::new("app", ""))?, [Some(5), Some(0), Some(1)]);
+    Ok(())
+}
+
+#[test]
+fn a_self_merge_gives_one_record_and_an_interceptor_runs_around_it() -> Result<(), BoxError> {
+    let builder = StreamsBuilder::new();
+    let input = builder.stream::<String, String>("in");
+    input.named("merge").merge(&input).to("out");
+    let mut config = StreamsConfig::new("app", "");
+    config.set_processor_interceptor(|name, process| {
+        assert_eq!(name, "merge");
+        (0..3).try_for_each(|_| process())
+    });
+    assert_eq!(partitions_of_outputs(&builder, config)?.len(), 3);
+    Ok(())
+}
+
+#[test]
+fn a_topic_cannot_be_both_stream_and_table() {
+    let builder = StreamsBuilder::new();
+    builder.stream::<String, String>("in").to("out");
+    builder.table::<String, String>("in");
+    assert_eq!(builder.build().err(), Some(TopologyError::TopicTaken("in".to_owned())));
+}
+
+#[test]
+fn a_subscription_goes_to_the_partition_that_the_other_table_names() -> Result<(), BoxError> {
+    let builder = StreamsBuilder::new();
+    let other = builder.table::<String, String>("other").partitioned_by(|_, _| 7);
+    builder.table::<String, String>("in").join_by(&other, |key, _| Some(key.clone()), |_, row| row.clone());
+    assert!(partitions_of_outputs(&builder, StreamsConfig::new("app", ""))?.contains(&Some(7)));
+    Ok(())
+}
+
+#[test]
+fn a_transformer_of_a_table_uses_a_store() -> Result<(), BoxError> {
+    let builder = StreamsBuilder::new();
+    builder.add_state_store(StoreBuilder::key_value::<String, i64>("first"));
+    let table = builder.table::<String, i64>("in");
+    table
+        .transform_values_with(
+            &["first"],
+            |context, key, value| context.key_value_store("first")?.put_if_absent(key, value),
+            None,
+        )
+        .to_stream()
+        .to("out");
+    let mut driver = TopologyTestDriver::new(&builder.build()?, StreamsConfig::new("app", ""))?;
+    driver.pipe_all("in", [5_i64, 6].map(|value| TestRecord::new("a".to_owned(), value, 0)))?;
+    assert_eq!(driver.read::<String, i64>("out")?[1].value, Some(5));
     Ok(())
 }

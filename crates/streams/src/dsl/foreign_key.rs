@@ -152,7 +152,10 @@ impl<K: HasSerde + Clone, V: HasSerde> KTable<K, V> {
         let registration =
             (&*names.registration_topic, &*names.registration_sink, &*names.registration_source);
         let serdes = (foreign_serde.clone(), subscriptions.clone());
-        let registered = add_topic(&subscribed, &[subscribed.id], registration, serdes, None);
+        let to_owner = other.partitioner.clone().map(|partition| -> PartitionFn<F, Subscription<K>> {
+            Arc::new(move |record, count| Some(partition(record.key?, count)))
+        });
+        let registered = add_topic(&subscribed, &[subscribed.id], registration, serdes, to_owner);
         registered.copartition(&[&other.place.sources]);
         let store = subscription_store(&names.store, subscriptions);
         let received = receive(&registered, &names, &store, (&key, &foreign_serde));

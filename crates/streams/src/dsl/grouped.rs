@@ -72,9 +72,14 @@ impl<K: 'static, V: 'static> KGroupedStream<K, V> {
         Self { place: self.place.named(name), ..self.clone() }
     }
 
-    /// Uses these serdes for the repartition topic, and the first for the keys of the aggregate's store.
-    pub fn with_serdes(&self, key: SharedSerde<K>, value: SharedSerde<V>) -> Self {
-        Self { key, value, ..self.clone() }
+    /// Uses this serde for the keys of the repartition topic and of the aggregate's store.
+    pub fn key_serde(&self, key: SharedSerde<K>) -> Self {
+        Self { key, ..self.clone() }
+    }
+
+    /// Uses this serde for the values of the repartition topic.
+    pub fn value_serde(&self, value: SharedSerde<V>) -> Self {
+        Self { value, ..self.clone() }
     }
 
     /// Counts the records of each key. Those with null values do not count.

@@ -26,24 +26,35 @@ pub struct KGroupedTable<K, V> {
     name: Option<String>,
     /// The repartition topic, if the grouping has a name and so has one topic for all aggregations.
     shared: Rc<RefCell<Option<Place>>>,
-    values: PhantomData<fn(K, V)>,
+    key: SharedSerde<K>,
+    value: SharedSerde<V>,
 }
 
 impl<K, V> Clone for KGroupedTable<K, V> {
     fn clone(&self) -> Self {
         let (place, name) = (self.place.clone(), self.name.clone());
-        Self { place, name, shared: self.shared.clone(), values: PhantomData }
+        Self { place, name, shared: self.shared.clone(), key: self.key.clone(), value: self.value.clone() }
     }
 }
 
 impl<K: HasSerde, V: HasSerde> KGroupedTable<K, V> {
     pub(crate) fn new(place: Place, name: Option<String>) -> Self {
-        Self { place, name, shared: Rc::default(), values: PhantomData }
+        Self { place, name, shared: Rc::default(), key: K::serde(), value: V::serde() }
     }
 
     /// Names the next operator.
     pub fn named(&self, name: &str) -> Self {
         Self { place: self.place.named(name), ..self.clone() }
+    }
+
+    /// Uses this serde for the groups' keys, in the repartition topic and in the store.
+    pub fn key_serde(&self, key: SharedSerde<K>) -> Self {
+        Self { key, ..self.clone() }
+    }
+
+    /// Uses this serde for the rows in the repartition topic.
+    pub fn value_serde(&self, value: SharedSerde<V>) -> Self {
+        Self { value, ..self.clone() }
     }
 
     /// Counts the rows of each group.
@@ -83,7 +94,9 @@ impl<K: HasSerde, V: HasSerde> KGroupedTable<K, V> {
             Some(new) => add(old, new),
             None => Ok(Some(old)),
         });
-        self.fold(REDUCE, materialized.into(), V::serde(), add, move |_, value, old| remove(old, value))
+        self.fold(REDUCE, materialized.into(), self.value.clone(), add, move |_, value, old| {
+            remove(old, value)
+        })
     }
 
     /// Folds the rows of each group into an aggregate; `remove` takes one out again.
@@ -123,7 +136,7 @@ impl<K: HasSerde, V: HasSerde> KGroupedTable<K, V> {
         remove: impl Fn(&K, &V, A) -> ProcessResult<Option<A>> + Send + Sync + 'static,
     ) -> KTable<K, A> {
         let value = materialized.value.clone().unwrap_or(serde);
-        let serdes = (K::serde(), value.clone());
+        let serdes = (self.key.clone(), value.clone());
         let (store, _) = table_store(&mut self.place.graph(), materialized, AGGREGATE, serdes);
         let parent = self.repartition(&store.name);
         let name = self.place.next(prefix);
@@ -143,7 +156,7 @@ impl<K: HasSerde, V: HasSerde> KGroupedTable<K, V> {
         });
         let spec = ProcessorSpec::new(&name, supplier).with_store(store);
         let place = parent.add(name, Kind::Processor(spec), traits);
-        KTable::new(place, Some(K::serde()), Some(value), view)
+        KTable::new(place, Some(self.key.clone()), Some(value), view)
     }
 
     /// Finds or makes the topic through which changes reach their groups.
@@ -161,18 +174,21 @@ impl<K: HasSerde, V: HasSerde> KGroupedTable<K, V> {
             return known;
         }
         let topic = repartition_topic(self.name.as_deref().unwrap_or(store));
-        let writer = Arc::new(ChangeWriter(V::serde()));
+        let writer = Arc::new(ChangeWriter(self.value.clone()));
         let sink_supplier: Supplier = {
-            let topic = topic.clone();
+            let (topic, key) = (topic.clone(), self.key.clone());
             Arc::new(move || {
                 let topic = SinkTopic::Named(topic.clone());
-                let mut sink = SinkNode::<K, V>::new(topic, K::serde(), writer.clone());
+                let mut sink = SinkNode::<K, V>::new(topic, key.clone(), writer.clone());
                 sink.places_by_prefix = false;
                 Box::new(sink)
             })
         };
-        let reader =
-            TypedReader::internal(K::serde(), Arc::new(ChangeReader(V::serde())), change_flow::<K, V>);
+        let reader = TypedReader::internal(
+            self.key.clone(),
+            Arc::new(ChangeReader(self.value.clone())),
+            change_flow::<K, V>,
+        );
         let repartition = Repartition {
             topic,
             partitions: None,

@@ -5,7 +5,7 @@ use std::marker::PhantomData;
 use std::time::Duration;
 
 use crate::serde::{HasSerde, SharedSerde};
-use crate::task::{PartitionFn, TimestampExtractor};
+use crate::task::{MulticastFn, PartitionFn, TimestampExtractor};
 use crate::topology::OffsetReset;
 use crate::windows::millis;
 
@@ -58,6 +58,7 @@ pub struct Produced<K, V> {
     pub(crate) key: SharedSerde<K>,
     pub(crate) value: SharedSerde<V>,
     pub(crate) partitioner: Option<PartitionFn<K, V>>,
+    pub(crate) multicast: Option<MulticastFn<K, V>>,
 }
 
 impl<K: HasSerde, V: HasSerde> Produced<K, V> {
@@ -76,7 +77,12 @@ impl<K: HasSerde, V: HasSerde> Default for Produced<K, V> {
 impl<K, V> Produced<K, V> {
     /// With these serdes.
     pub fn with(key: SharedSerde<K>, value: SharedSerde<V>) -> Self {
-        Self { key, value, partitioner: None }
+        Self { key, value, partitioner: None, multicast: None }
+    }
+
+    /// Sends each record to all partitions that the function returns; to none if it returns none.
+    pub fn multicast(self, partitions: MulticastFn<K, V>) -> Self {
+        Self { multicast: Some(partitions), ..self }
     }
 
     /// Chooses the partition of each record.

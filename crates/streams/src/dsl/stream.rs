@@ -56,9 +56,14 @@ impl<K: 'static, V: 'static> KStream<K, V> {
         Self { place: self.place.named(name), ..self.clone() }
     }
 
-    /// Uses these serdes for the repartition topics, stores and sinks below, until an operator changes the types.
-    pub fn with_serdes(&self, key: SharedSerde<K>, value: SharedSerde<V>) -> Self {
-        Self { key: Some(key), value: Some(value), ..self.clone() }
+    /// Uses this serde for repartition topics, stores and sinks below, until an operator changes the keys.
+    pub fn key_serde(&self, serde: SharedSerde<K>) -> Self {
+        Self { key: Some(serde), ..self.clone() }
+    }
+
+    /// Uses this serde below, until an operator changes the values.
+    pub fn value_serde(&self, serde: SharedSerde<V>) -> Self {
+        Self { value: Some(serde), ..self.clone() }
     }
 
     /// Keeps the records that match. A null value does not match.

@@ -9,9 +9,13 @@ use super::settings::Materialized;
 use super::stream::KStream;
 use crate::error::ProcessResult;
 use crate::operators::{MapFn, MapView, Regroup, TableValues, TableView, regroup};
+use crate::processor::ProcessorContext;
 use crate::serde::{HasSerde, SharedSerde};
 use crate::state::{StoreBuilder, StoreKind, ValueFormat};
 use crate::task::{Context, Flow, Supplier, stateless};
+
+/// Returns a key's partition, given the number of partitions.
+type KeyPartitioner<K> = Arc<dyn Fn(&K, i32) -> i32 + Send + Sync>;
 
 /// A table: a stream of changes, in which each record replaces the last one of its key, and null
 /// deletes it.
@@ -21,6 +25,7 @@ pub struct KTable<K, V> {
     pub(crate) value: Option<SharedSerde<V>>,
     /// How later operators read the table by key.
     pub(crate) view: Arc<dyn TableView<K, V>>,
+    pub(crate) partitioner: Option<KeyPartitioner<K>>,
 }
 
 impl<K, V> Clone for KTable<K, V> {
@@ -30,6 +35,7 @@ impl<K, V> Clone for KTable<K, V> {
             key: self.key.clone(),
             value: self.value.clone(),
             view: self.view.clone(),
+            partitioner: self.partitioner.clone(),
         }
     }
 }
@@ -62,12 +68,18 @@ impl<K: 'static, V: 'static> KTable<K, V> {
         value: Option<SharedSerde<V>>,
         view: Arc<dyn TableView<K, V>>,
     ) -> Self {
-        Self { place, key, value, view }
+        Self { place, key, value, view, partitioner: None }
     }
 
     /// Names the next operator.
     pub fn named(&self, name: &str) -> Self {
         Self { place: self.place.named(name), ..self.clone() }
+    }
+
+    /// Tells a foreign-key join with this table on which partition each key is, given their number.
+    /// It is needed if the table's topic was not written with Kafka's default partitioner.
+    pub fn partitioned_by(&self, partition: impl Fn(&K, i32) -> i32 + Send + Sync + 'static) -> Self {
+        Self { partitioner: Some(Arc::new(partition)), ..self.clone() }
     }
 
     /// Keeps the rows that match.
@@ -108,7 +120,7 @@ impl<K: 'static, V: 'static> KTable<K, V> {
             sends_old.set();
         }
         let value = self.value.clone();
-        self.derive("KTABLE-FILTER-", map, stored, (value, sends_old, true))
+        self.derive("KTABLE-FILTER-", &[], map, stored, (value, sends_old, true))
     }
 
     /// Gives each row a new value.
@@ -135,7 +147,7 @@ impl<K: 'static, V: 'static> KTable<K, V> {
             Some(value) => map(key, value),
             None => Ok(None),
         });
-        self.derive("KTABLE-MAPVALUES-", map, stored, (None, Switch::default(), false))
+        self.derive("KTABLE-MAPVALUES-", &[], map, stored, (None, Switch::default(), false))
     }
 
     /// Gives each row a new value. Called for deletes, too, and can turn them into values.
@@ -148,16 +160,37 @@ impl<K: 'static, V: 'static> KTable<K, V> {
         K: HasSerde,
         V2: HasSerde,
     {
-        let map: MapFn<K, V, V2> = Arc::new(move |_, key, value| transform(key, value));
+        self.transform_values_with(&[], move |_, key, value| transform(key, value), stored)
+    }
+
+    /// The same with the record's metadata and with stores that were added to the builder.
+    pub fn transform_values_with<V2>(
+        &self,
+        stores: &[&str],
+        transform: impl Fn(&ProcessorContext<'_, (), ()>, &K, Option<&V>) -> ProcessResult<Option<V2>>
+        + Send
+        + Sync
+        + 'static,
+        stored: Option<Materialized<V2>>,
+    ) -> KTable<K, V2>
+    where
+        K: HasSerde,
+        V2: HasSerde,
+    {
+        // A join may ask for a value from its own node, so the context belongs to no node.
+        let map: MapFn<K, V, V2> = Arc::new(move |context, key, value| {
+            transform(&ProcessorContext::new(Context { node: Context::OUTSIDE, ..*context }), key, value)
+        });
         // Kafka takes no number for a store without a name here.
         let stored = stored.filter(|stored| stored.name.is_some());
-        self.derive("KTABLE-TRANSFORMVALUES-", map, stored, (None, Switch::default(), false))
+        self.derive("KTABLE-TRANSFORMVALUES-", stores, map, stored, (None, Switch::default(), false))
     }
 
     /// Adds a table that is made from this one alone.
     fn derive<V2>(
         &self,
         prefix: &str,
+        connected: &[&str],
         map: MapFn<K, V, V2>,
         stored: Option<Materialized<V2>>,
         (value, sends_old, skips_nothing): (Option<SharedSerde<V2>>, Switch, bool),
@@ -183,7 +216,8 @@ impl<K: 'static, V: 'static> KTable<K, V> {
             let view = view.clone();
             Arc::new(move || Box::new(TableValues::new((*view).clone())))
         };
-        let mut spec = ProcessorSpec::new(&name, supplier);
+        let mut spec = ProcessorSpec::new(&name, supplier)
+            .using(connected.iter().map(ToString::to_string).collect::<Vec<_>>());
         spec.stores.extend(store.map(Into::into));
         let versioned_semantics = if skips_nothing { vec![(None, versioned_semantics)] } else { Vec::new() };
         let traits = Traits { versioned, versioned_semantics, ..Traits::default() };

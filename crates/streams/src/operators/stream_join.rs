@@ -205,7 +205,7 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> StreamJoin<K, T, U, R> {
         };
         if let Contents::Rows(table, _) = &*slot.contents.borrow() {
             let result = table.scan(Bound::Unbounded, Bound::Unbounded, false, &mut visit);
-            result.map_err(|error| OperatorError::Storage(error.0))?;
+            result.map_err(|error| OperatorError::Storage(error.to_string()))?;
         }
         Ok(closed)
     }

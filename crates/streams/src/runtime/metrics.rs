@@ -1,4 +1,4 @@
-//! Metrics under Kafka's names. Each thread counts by itself and publishes a report twice a second.
+//! Metrics under Kafka's names. Each thread counts by itself and publishes a report every second.
 
 use std::fmt::Write;
 use std::rc::Rc;
@@ -11,12 +11,13 @@ use super::thread::StreamThread;
 use crate::state::{Contents, StoreSlot};
 use crate::task::TaskId;
 
-const THREAD: &str = "stream-thread-metrics";
-const TASK: &str = "stream-task-metrics";
+pub(super) const THREAD: &str = "stream-thread-metrics";
+pub(super) const TASK: &str = "stream-task-metrics";
+pub(super) const NODE: &str = "stream-processor-node-metrics";
 const TOPIC: &str = "stream-topic-metrics";
-const STATE: &str = "stream-state-metrics";
+pub(super) const STATE: &str = "stream-state-metrics";
 /// The group of the metrics that Kafka has no name for.
-const OWN: &str = "klamm-streams";
+pub(super) const OWN: &str = "klamm-streams";
 
 /// One value, named as in Kafka Streams.
 #[derive(Clone, Debug, PartialEq)]
@@ -73,7 +74,7 @@ pub(super) struct Totals {
 pub(super) struct Report {
     pub is_running: bool,
     pub tasks: Vec<TaskMetadata>,
-    metrics: Vec<Metric>,
+    pub metrics: Vec<Metric>,
 }
 
 /// Adds metrics that share tags.
@@ -114,13 +115,10 @@ impl StreamThread {
 
     fn measure_thread(&self, thread: &mut Scope<'_>) {
         let totals = &self.totals;
-        let average_ms = |time: Duration, count: u64| time.as_secs_f64() * 1000.0 / count.max(1) as f64;
         thread.add(THREAD, "thread-start-time", totals.started_at_ms as f64);
         thread.add(THREAD, "process-total", totals.processed as f64);
-        thread.add(THREAD, "process-latency-avg", average_ms(totals.processing, totals.processed));
         thread.add(THREAD, "punctuate-total", totals.punctuated as f64);
         thread.add(THREAD, "commit-total", totals.commits as f64);
-        thread.add(THREAD, "commit-latency-avg", average_ms(totals.committing, totals.commits));
         thread.add(THREAD, "task-created-total", totals.tasks_created as f64);
         thread.add(THREAD, "task-closed-total", totals.tasks_closed as f64);
         thread.add(OWN, "process-seconds-total", totals.processing.as_secs_f64());
@@ -140,10 +138,12 @@ impl StreamThread {
         task.add(TASK, "dropped-records-total", active.task.dropped_records() as f64);
         task.add(TASK, "active-buffer-count", active.task.buffered() as f64);
         task.add(TASK, "cache-size-bytes-total", active.cached_bytes() as f64);
+        task.add(OWN, "lateness-seconds-total", active.task.lateness_ms / 1000.0);
+        task.add(OWN, "e2e-latency-seconds-total", active.task.age_ms / 1000.0);
         task.add(OWN, "stream-time-ms", graph.stream_time.get() as f64);
         for node in graph.nodes.iter().filter(|node| node.processed.get() > 0) {
             let mut scope = task.with("processor-node-id", &node.name);
-            scope.add("stream-processor-node-metrics", "process-total", node.processed.get() as f64);
+            scope.add(NODE, "process-total", node.processed.get() as f64);
         }
         for input in &active.inputs {
             let mut topic = task.with("topic", &input.partition.topic);
@@ -167,6 +167,8 @@ fn measure_store(scope: &mut Scope<'_>, store: &Rc<StoreSlot>) {
         scope.add(OWN, "suppression-buffer-count", buffer.len() as f64);
         return scope.add(OWN, "suppression-buffer-size", buffer.weight as f64);
     }
+    scope.add(OWN, "store-gets-total", store.gets.get() as f64);
+    scope.add(OWN, "store-puts-total", store.puts.get() as f64);
     scope.add(STATE, "estimate-num-keys", store.approximate_len() as f64);
     scope.add(STATE, "uncommitted-bytes", store.unsaved_bytes() as f64);
 }

@@ -1,7 +1,7 @@
 //! Runs a topology against a cluster, as a member of a streams group (KIP-1071).
 //!
-//! The coordinator creates the internal topics and assigns the tasks. [`thread`] has a stream thread's
-//! loop and its promises; [`application`] is all that threads share.
+//! The coordinator creates the internal topics and assigns the tasks. `thread` has a stream thread's
+//! loop and its promises; `application` is all that threads share.
 
 mod active;
 mod application;
@@ -14,6 +14,7 @@ mod lookup;
 mod metrics;
 mod plan;
 mod queries;
+mod rates;
 mod restore;
 mod sender;
 mod state_dir;

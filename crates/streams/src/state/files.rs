@@ -55,7 +55,7 @@ impl Folder {
     }
 
     pub(crate) fn error(&self, error: impl std::fmt::Display) -> TableError {
-        TableError(format!("{}: {error}", self.path.display()))
+        TableError::Disk(format!("{}: {error}", self.path.display()))
     }
 }
 

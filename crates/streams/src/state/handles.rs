@@ -323,13 +323,26 @@ impl<K: 'static, V: 'static> WindowStore<'_, K, V> {
         found.iter().map(|found| Ok((found.start, self.0.stamped(&found.row)?))).collect()
     }
 
+    /// The windows that start within the times, of the keys from one to another, both included.
+    pub fn fetch_range(
+        &self,
+        keys: (&K, &K),
+        from: i64,
+        to: i64,
+    ) -> ProcessResult<Vec<(K, i64, Stamped<V>)>> {
+        let keys = self.0.key_bytes(keys.0)?..=self.0.key_bytes(keys.1)?;
+        let found = window::fetch_all(self.0.slot, (from, to))?;
+        found.into_iter().filter(|found| keys.contains(&found.key)).map(|found| self.read(&found)).collect()
+    }
+
     /// All keys' windows that start within the times, in the order of time, then key.
     pub fn fetch_all(&self, from: i64, to: i64) -> ProcessResult<Vec<(K, i64, Stamped<V>)>> {
         let found = window::fetch_all(self.0.slot, (from, to))?;
-        let read = |found: window::Found| {
-            Ok((self.0.key.deserialize(&found.key)?, found.start, self.0.stamped(&found.row)?))
-        };
-        found.into_iter().map(read).collect()
+        found.iter().map(|found| self.read(found)).collect()
+    }
+
+    fn read(&self, found: &window::Found) -> ProcessResult<(K, i64, Stamped<V>)> {
+        Ok((self.0.key.deserialize(&found.key)?, found.start, self.0.stamped(&found.row)?))
     }
 }
 

@@ -99,6 +99,8 @@ pub(crate) struct StoreSlot {
     pub(super) sequence: Cell<i32>,
     /// The first record of `restored_from` that the store may lack.
     pub offset: Cell<i64>,
+    pub gets: Cell<u64>,
+    pub puts: Cell<u64>,
     /// `None` for a store in memory.
     pub(super) home: RefCell<Option<Home>>,
     /// Reused for each row that is restored.
@@ -140,6 +142,8 @@ impl StoreSlot {
             listener: RefCell::default(),
             sequence: Cell::new(0),
             offset: Cell::new(0),
+            gets: Cell::new(0),
+            puts: Cell::new(0),
             home: RefCell::default(),
             restored_row: RefCell::default(),
         }
@@ -184,6 +188,7 @@ impl StoreSlot {
 
     /// Calls `read` with the key's row if there is one.
     pub(crate) fn read(&self, key: &[u8], read: &mut dyn FnMut(&[u8])) -> Result<(), OperatorError> {
+        self.gets.update(|count| count + 1);
         let result = match &mut *self.contents.borrow_mut() {
             Contents::Rows(table, recent) => table.get(key, &mut |row| {
                 if let Some(recent) = recent {
@@ -207,6 +212,7 @@ impl StoreSlot {
     /// Writes or deletes a row, and its changelog record; a cached store does the latter when it is
     /// flushed.
     pub(crate) fn write(&self, context: &Context<'_>, key: &[u8], row: Option<&[u8]>) -> ProcessResult {
+        self.puts.update(|count| count + 1);
         if !self.holds_back() {
             self.write_row(context, key, row)?;
             self.log_row(context, key, row);
@@ -338,5 +344,8 @@ fn put_row(
 }
 
 pub(crate) fn storage(error: TableError) -> OperatorError {
-    OperatorError::Storage(error.0)
+    match error {
+        TableError::KeyTooLong(_) => OperatorError::Unstorable(error.to_string()),
+        TableError::Disk(text) => OperatorError::Storage(text),
+    }
 }

@@ -11,10 +11,16 @@ use super::blob::{Blob, BlobMap};
 use super::files::{Compaction, Files, Folder, SavedRow};
 use crate::limits::KEY_BYTES_MAX;
 
-/// The disk below a store failed.
+/// Why a store could not be read or written.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct TableError(pub String);
+pub enum TableError {
+    /// Its files failed.
+    #[error("{0}")]
+    Disk(String),
+    /// A key of this size does not fit a store on disk.
+    #[error("a key of {0} bytes exceeds the {KEY_BYTES_MAX} of stores on disk; use a store in memory")]
+    KeyTooLong(usize),
+}
 
 /// A key and a value, in bytes.
 pub(crate) type Row = (Vec<u8>, Vec<u8>);
@@ -91,10 +97,7 @@ impl Table {
 
     fn checked<'k>(&self, key: &'k [u8]) -> Result<&'k [u8], TableError> {
         match &self.folder {
-            Some(folder) if key.len() > KEY_BYTES_MAX => Err(folder.error(format_args!(
-                "a key of {} bytes exceeds the {KEY_BYTES_MAX} of stores on disk; use a store in memory",
-                key.len()
-            ))),
+            Some(_) if key.len() > KEY_BYTES_MAX => Err(TableError::KeyTooLong(key.len())),
             _ => Ok(key),
         }
     }

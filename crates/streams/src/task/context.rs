@@ -30,7 +30,7 @@ impl<'t> Context<'t> {
 
     /// Gives the record to all children, one after the other.
     pub(crate) fn forward(&self, flow: Flow<'_>) -> ProcessResult {
-        for &child in &self.graph.nodes[self.node].children {
+        for &child in self.children() {
             self.graph.process(child, flow)?;
         }
         Ok(())
@@ -38,13 +38,18 @@ impl<'t> Context<'t> {
 
     /// Gives the record to the child of that name alone.
     pub(crate) fn forward_to(&self, child: &str, flow: Flow<'_>) -> ProcessResult {
-        let children = &self.graph.nodes[self.node].children;
+        let children = self.children();
         let Some(&found) = children.iter().find(|&&index| self.graph.nodes[index].name == child) else {
             return Err(
                 OperatorError::UnknownChild { node: self.node_name().into(), child: child.into() }.into()
             );
         };
         self.graph.process(found, flow)
+    }
+
+    /// A caller that is no operator has none.
+    fn children(&self) -> &'t [usize] {
+        self.graph.nodes.get(self.node).map_or(&[], |node| &node.children)
     }
 
     pub(crate) fn node_name(&self) -> &'t str {

@@ -29,13 +29,13 @@ pub(crate) use self::flow::Flow;
 pub use self::graph::TaskId;
 pub(crate) use self::graph::{NodeSlot, Source, TaskGraph};
 use self::heads::Heads;
-pub(crate) use self::node::{Node, Stateless, Supplier, stateless};
+pub(crate) use self::node::{Intercepted, Node, Stateless, Supplier, stateless};
 pub(crate) use self::output::Cause;
 pub use self::output::{Output, Outputs, Partitioning};
 use self::progress::Progress;
 pub use self::punctuation::{PunctuationId, PunctuationType};
 pub(crate) use self::sink::{FlowWriter, SinkNode, ValueWriter};
-pub use self::sink::{PartitionFn, SinkTopic, TopicFn};
+pub use self::sink::{MulticastFn, PartitionFn, SinkTopic, TopicFn};
 pub(crate) use self::source::{Queue, Reader, TypedReader};
 pub use self::source::{RawRecord, TimestampExtractor, TimestampFn};
 use crate::error::{BoxError, ProcessError, Raised, TaskError};
@@ -56,6 +56,10 @@ pub struct Task {
     inputs: BTreeMap<(Arc<str>, i32), usize>,
     queues: Vec<Input>,
     heads: Heads,
+    /// The sum over all records of how far each was behind stream time.
+    pub(crate) lateness_ms: f64,
+    /// The sum of how far each was behind the wall clock.
+    pub(crate) age_ms: f64,
 }
 
 /// Which topics a source reads, by full name.
@@ -66,8 +70,15 @@ impl Task {
         graph: TaskGraph,
         readers: Vec<(usize, SourceTopics, Arc<dyn Reader>)>,
     ) -> Result<Self, TaskError> {
-        let task =
-            Self { graph, readers, inputs: BTreeMap::new(), queues: Vec::new(), heads: Heads::default() };
+        let task = Self {
+            graph,
+            readers,
+            inputs: BTreeMap::new(),
+            queues: Vec::new(),
+            heads: Heads::default(),
+            lateness_ms: 0.0,
+            age_ms: 0.0,
+        };
         for node in 0..task.graph.nodes.len() {
             let context = task.graph.context(node, 0, Headers::NONE);
             let result = task.graph.nodes[node].node.borrow_mut().init(&context);
@@ -208,6 +219,8 @@ impl Task {
         let node = *node;
         let timestamp = input.head(&self.graph, node).ok().flatten().unwrap_or(-1);
         self.graph.stream_time.set(self.graph.stream_time.get().max(timestamp));
+        self.lateness_ms += (self.graph.stream_time.get() - timestamp) as f64;
+        self.age_ms += now.saturating_sub(timestamp).max(0) as f64;
         let result = input.process(&self.graph, node);
         result.map_err(|error| self.error(node, error))?;
         self.rank(queue)?;

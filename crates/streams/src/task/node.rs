@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::context::Context;
 use super::flow::Flow;
+use crate::config::Interceptor;
 use crate::error::ProcessResult;
 
 /// A running operator.
@@ -47,4 +48,25 @@ where
         let operator = operator.clone();
         Box::new(Stateless(move |context: &Context<'_>, flow: Flow<'_>| operator(context, flow)))
     })
+}
+
+/// An operator whose records pass through the application's interceptor.
+pub(crate) struct Intercepted(pub Box<dyn Node>, pub Interceptor);
+
+impl Node for Intercepted {
+    fn init(&mut self, context: &Context<'_>) -> ProcessResult {
+        self.0.init(context)
+    }
+
+    fn process(&mut self, context: &Context<'_>, flow: Flow<'_>) -> ProcessResult {
+        (self.1)(context.node_name(), &mut || self.0.process(context, flow))
+    }
+
+    fn punctuate(&mut self, context: &Context<'_>, id: u64, timestamp: i64) -> ProcessResult {
+        self.0.punctuate(context, id, timestamp)
+    }
+
+    fn close(&mut self) {
+        self.0.close();
+    }
 }

@@ -47,6 +47,9 @@ impl<K, V> From<String> for SinkTopic<K, V> {
 /// producer.
 pub type PartitionFn<K, V> = Arc<dyn Fn(&Record<'_, K, V>, i32) -> Option<i32> + Send + Sync>;
 
+/// Chooses any number of partitions for each record, given the number of partitions.
+pub type MulticastFn<K, V> = Arc<dyn Fn(&Record<'_, K, V>, i32) -> Vec<i32> + Send + Sync>;
+
 /// Writes a part of a flow; tables' changes need both of their values.
 pub(crate) trait FlowWriter: Send + Sync {
     /// Returns false if the part is null.
@@ -71,6 +74,7 @@ pub(crate) struct SinkNode<K, V> {
     pub key: SharedSerde<K>,
     pub value: Arc<dyn FlowWriter>,
     pub partitioner: Option<PartitionFn<K, V>>,
+    pub multicast: Option<MulticastFn<K, V>>,
     /// Whether windowed keys are placed by their key alone.
     pub places_by_prefix: bool,
     full_topic: Option<Arc<str>>,
@@ -85,6 +89,7 @@ impl<K: 'static, V: 'static> SinkNode<K, V> {
             key,
             value,
             partitioner: None,
+            multicast: None,
             places_by_prefix: true,
             full_topic: None,
             key_bytes: Vec::new(),
@@ -130,7 +135,7 @@ impl<K: 'static, V: 'static> Node for SinkNode<K, V> {
         let record =
             Record { key: flow.key(), value: None, timestamp: flow.timestamp, headers: flow.headers };
         let record = match (&self.topic, &self.partitioner) {
-            (SinkTopic::Named(_), None) => record,
+            (SinkTopic::Named(_), None) if self.multicast.is_none() => record,
             _ => record.with_value(flow.value()),
         };
         let topic: &Arc<str> = match (&self.topic, &self.full_topic) {
@@ -150,11 +155,21 @@ impl<K: 'static, V: 'static> Node for SinkNode<K, V> {
             timestamp: Some(flow.timestamp),
             headers: flow.headers,
         };
-        let cause = graph.config.handles_production_errors().then(|| {
-            let (source, headers) = (graph.source.borrow().clone(), flow.headers.clone());
-            Box::new(Cause { node: context.node, source, timestamp: flow.timestamp, headers })
-        });
-        graph.outputs.borrow_mut().push(output, cause);
+        let Some(choose) = &self.multicast else {
+            send(context, output);
+            return Ok(());
+        };
+        for partition in choose(&record, graph.partition_count(topic)?) {
+            send(context, Output { partitioning: &Partitioning::Exact(partition), ..output });
+        }
         Ok(())
     }
+}
+
+fn send(context: &Context<'_>, output: Output<'_>) {
+    let Context { graph, node, timestamp, headers } = *context;
+    let cause = || {
+        Box::new(Cause { node, source: graph.source.borrow().clone(), timestamp, headers: headers.clone() })
+    };
+    graph.outputs.borrow_mut().push(output, graph.config.handles_production_errors().then(cause));
 }

@@ -328,11 +328,12 @@ pub(crate) fn whole_name(pattern: &str) -> Result<Regex, TopologyError> {
 impl<K: 'static, V: 'static> Produced<K, V> {
     /// Makes sinks that write to the topic.
     pub(crate) fn supplier(self, topic: SinkTopic<K, V>) -> Supplier {
-        let Self { key, value, partitioner, .. } = self;
+        let Self { key, value, partitioner, multicast } = self;
         let value = Arc::new(ValueWriter(value));
         Arc::new(move || {
             let mut sink = SinkNode::new(topic.clone(), key.clone(), value.clone());
             sink.partitioner.clone_from(&partitioner);
+            sink.multicast.clone_from(&multicast);
             Box::new(sink)
         })
     }

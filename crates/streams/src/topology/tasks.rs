@@ -10,7 +10,9 @@ use super::{NodeKind, StoreEntry, Topics, Topology, hash_order};
 use crate::config::StreamsConfig;
 use crate::error::TaskError;
 use crate::state::StoreSlot;
-use crate::task::{Context, Flow, Node, NodeSlot, Reader, SourceTopics, Stateless, Task, TaskGraph};
+use crate::task::{
+    Context, Flow, Intercepted, Node, NodeSlot, Reader, SourceTopics, Stateless, Task, TaskGraph,
+};
 
 impl Topology {
     /// Makes the stores that all tasks of a thread share, empty and in memory.
@@ -21,13 +23,13 @@ impl Topology {
 
     /// Makes a task of these nodes and initializes its processors.
     pub(crate) fn make_task(&self, members: &[usize], mut graph: TaskGraph) -> Result<Task, TaskError> {
-        graph.nodes = self.make_nodes(members);
+        graph.nodes = self.make_nodes(members, &graph.config);
         graph.internal_topics = self.internal_topics.keys().cloned().collect();
         let readers = self.readers(members, &graph.config);
         Task::new(graph, readers)
     }
 
-    fn make_nodes(&self, members: &[usize]) -> Vec<NodeSlot> {
+    fn make_nodes(&self, members: &[usize], config: &StreamsConfig) -> Vec<NodeSlot> {
         let position: BTreeMap<_, _> =
             members.iter().enumerate().map(|(i, &member)| (&*self.nodes[member].name, i)).collect();
         let new = |&member: &usize| {
@@ -39,6 +41,10 @@ impl Topology {
                 }
                 NodeKind::Processor { supplier, stores } => (supplier(), stores.clone(), true),
                 NodeKind::Sink { supplier, .. } => (supplier(), Vec::new(), false),
+            };
+            let made = match config.interceptor.clone().filter(|_| handles_errors) {
+                Some(interceptor) => Box::new(Intercepted(made, interceptor)),
+                None => made,
             };
             NodeSlot {
                 name: node.name.clone(),

@@ -110,6 +110,7 @@ impl<K: Key, V: Cell> Object for KGroupedStream<K, V> {
 
     fn call(&self, call: &Call, _: &Scope) -> Option<Rc<dyn Object>> {
         let grouped = call.option("name").map_or_else(|| self.clone(), |name| self.named(name));
+        let grouped = call.serde("ks").map_or_else(|| grouped.clone(), |serde| grouped.key_serde(serde));
         Some(match call.operator.as_str() {
             "count" => Rc::new(grouped.count(call.materialized())),
             "reduce" => {

@@ -70,10 +70,13 @@ pub(crate) fn sink_topic<K: Cell, V: Cell>(topic: &str) -> SinkTopic<K, V> {
 
 fn to<K: Cell, V: Cell>(stream: &KStream<K, V>, call: &Call) {
     let topic = sink_topic(call.argument(0));
-    match produced(call) {
-        Some(produced) => stream.to_with(topic, produced),
-        None => stream.to(topic),
-    }
+    with_serdes(stream, call).to(topic);
+}
+
+/// Applies `ks=` and `vs=`; a serde that is not named is inherited.
+fn with_serdes<K: Cell, V: Cell>(stream: &KStream<K, V>, call: &Call) -> KStream<K, V> {
+    let stream = call.serde("ks").map_or_else(|| stream.clone(), |serde| stream.key_serde(serde));
+    call.serde("vs").map_or_else(|| stream.clone(), |serde| stream.value_serde(serde))
 }
 
 fn repartitioned<K: Cell, V: Cell>(call: &Call) -> Repartitioned<K, V> {
@@ -137,16 +140,17 @@ impl<K: Key, V: Cell> Object for KStream<K, V> {
             }
             "groupBy" => {
                 let map = mapper(argument());
-                Rc::new(
-                    stream
-                        .try_group_by(move |key, value| Ok(map(datum(key).as_ref(), datum(value).as_ref()))),
-                )
+                let grouped = stream
+                    .try_group_by(move |key, value| Ok(map(datum(key).as_ref(), datum(value).as_ref())));
+                let grouped =
+                    call.serde("ks").map_or_else(|| grouped.clone(), |serde| grouped.key_serde(serde));
+                Rc::new(call.serde("vs").map_or_else(|| grouped.clone(), |serde| grouped.value_serde(serde)))
             }
-            "groupByKey" => Rc::new(stream.group_by_key()),
+            "groupByKey" => Rc::new(with_serdes(&stream, call).group_by_key()),
             "peek" => Rc::new(stream.peek(|_, _| ())),
             "merge" => Rc::new(stream.merge(&same(scope, argument()))),
-            "repartition" => Rc::new(stream.repartition(repartitioned(call))),
-            "toTable" => Rc::new(stream.to_table(call.materialized())),
+            "repartition" => Rc::new(with_serdes(&stream, call).repartition(repartitioned(call))),
+            "toTable" => Rc::new(with_serdes(&stream, call).to_table(call.materialized())),
             "split" => Rc::new(Split(RefCell::new(Some(stream.split())))),
             "process" => processors::process(&stream, call),
             "processValues" => processors::process_values(&stream, call),

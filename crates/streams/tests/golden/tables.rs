@@ -52,11 +52,11 @@ impl<K: Key, V: Cell> Object for KTable<K, V> {
             },
             "groupBy" => {
                 let select = pair(argument());
-                Rc::new(
-                    table.try_group_by(move |key: &K, value: &V| {
-                        select(Some(&key.datum()), Some(&value.datum()))
-                    }),
-                )
+                let grouped = table
+                    .try_group_by(move |key: &K, value: &V| select(Some(&key.datum()), Some(&value.datum())));
+                let grouped =
+                    call.serde("ks").map_or_else(|| grouped.clone(), |serde| grouped.key_serde(serde));
+                Rc::new(call.serde("vs").map_or_else(|| grouped.clone(), |serde| grouped.value_serde(serde)))
             }
             "suppress" => match argument() {
                 "untilWindowCloses" => Rc::new(K::suppress_closed(&table, buffer(call))),

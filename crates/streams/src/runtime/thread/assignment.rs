@@ -67,7 +67,8 @@ impl StreamThread {
         }
         let Some(assigned) = self.assigned.as_ref().filter(|_| self.lookup.is_empty()) else { return Ok(()) };
         let since = self.last.lookup.map_or(Duration::MAX, |at| at.elapsed());
-        let is_due = since >= LOOKUP_INTERVAL && self.obstacle.is_none();
+        let interval = if self.knows_topics { LOOKUP_INTERVAL } else { RETRY_PAUSE };
+        let is_due = since >= interval && self.obstacle.is_none();
         let needs_it = |task: TaskId| match self.restorer.role(task) {
             None => !self.active.contains_key(&task),
             Some(role) => is_due && role == Role::Standby && self.plan.part(task).restores_from_input,
@@ -89,12 +90,13 @@ impl StreamThread {
         let found = found.map_err(|error| StreamsError::Panicked(error.to_string()))?;
         let lookup = match found.map_err(StreamsError::from) {
             Err(error) if error.is_recoverable() => {
-                tracing::debug!(thread = self.name, %error, "could not look up the tasks' offsets; trying again");
+                tracing::info!(thread = self.name, %error, "could not look up the tasks' offsets; trying again");
                 return Ok(());
             }
             found => Rc::new(found?),
         };
         let Application { topology, config, dir, .. } = &*self.application;
+        self.knows_topics = true;
         self.application.change(|board| board.counts = lookup.counts.clone());
         for (&task, &role) in &lookup.tasks {
             let stores = match self.restorer.remove(task, RestoreStage::Suspended) {

@@ -3,12 +3,15 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::time::Duration;
 
 use klamm_client::StreamsMember;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::StreamThread;
-use crate::limits::{FAREWELL_PATIENCE, HOUSEKEEPING_INTERVAL, RETRY_PAUSE, UNSAVED_OFFSETS_MAX};
+use crate::limits::{
+    FAREWELL_PATIENCE, HOUSEKEEPING_INTERVAL, RETRY_PAUSE, RETRY_PAUSE_MAX, UNSAVED_OFFSETS_MAX,
+};
 use crate::runtime::active::Active;
 use crate::runtime::application::Application;
 use crate::runtime::lookup::Role;
@@ -58,6 +61,7 @@ impl StreamThread {
                 self.member.as_ref().and_then(StreamsMember::group_metadata).ok_or(StreamsError::Fenced)?;
             self.sender.commit(&self.consumer, &member, &offsets).await?;
             self.active.values_mut().for_each(Active::note_committed);
+            self.retry_pause = Duration::ZERO;
             self.totals.commits += 1;
             self.totals.committing += began.elapsed();
         }
@@ -77,7 +81,8 @@ impl StreamThread {
             Err(error) if error.is_recoverable() => {
                 tracing::warn!(thread = self.name, %error, "discarding uncommitted work; continuing from the last commit");
                 self.roll_back().await?;
-                sleep(RETRY_PAUSE).await;
+                self.retry_pause = (2 * self.retry_pause).clamp(RETRY_PAUSE, RETRY_PAUSE_MAX);
+                sleep(self.retry_pause).await;
                 Ok(())
             }
             result => result,

@@ -29,6 +29,7 @@ use super::globals::Globals;
 use super::lookup::{Lookup, Role};
 use super::metrics::Totals;
 use super::plan::Plan;
+use super::rates::Rates;
 use super::restore::Restorer;
 use super::sender::Sender;
 use crate::limits::{IDLE_MAX, METRICS_INTERVAL, RESTORED_PER_ROUND, ROUND_MAX, RUN_MAX, UNSETTLED_MAX};
@@ -62,6 +63,11 @@ pub(super) struct StreamThread {
     /// Records that a task may process in one round.
     run: usize,
     was_running: bool,
+    rates: Rates,
+    /// The pause after the last roll-back; zero after a commit.
+    retry_pause: Duration,
+    /// Whether a look-up has succeeded; queries need its partition counts.
+    knows_topics: bool,
 }
 
 /// When each periodic job was last done.
@@ -99,6 +105,9 @@ impl StreamThread {
             last: Times { commit: now, purge: now, housekeeping: now, report: None, lookup: None },
             run: 1,
             was_running: false,
+            rates: Rates::new(now),
+            retry_pause: Duration::ZERO,
+            knows_topics: false,
             application,
             consumer,
             name,
@@ -244,7 +253,7 @@ impl StreamThread {
             *role == Role::Standby || self.active.get(task).is_some_and(Active::is_positioned)
         };
         let runs_all = self.assigned.as_ref().is_some_and(|assigned| assigned.iter().all(runs));
-        let is_settled = runs_all && self.obstacle.is_none() && self.last.lookup.is_some();
+        let is_settled = runs_all && self.obstacle.is_none() && self.knows_topics;
         self.globals.is_loaded() && (is_settled || self.plan.0.is_empty())
     }
 
@@ -255,7 +264,8 @@ impl StreamThread {
             || self.last.report.is_none_or(|at| at.elapsed() >= METRICS_INTERVAL)
         {
             (self.was_running, self.last.report) = (is_running, Some(Instant::now()));
-            let report = self.report();
+            let mut report = self.report();
+            self.rates.derive(&mut report.metrics, Instant::now());
             self.application
                 .change(|board| board.threads.get_mut(&self.number).map(|link| link.report = report));
         }
