@@ -89,6 +89,10 @@ pub(crate) const METADATA_WAIT_MS_MAX: u64 = 1000;
 /// as the metadata has it.
 pub(crate) const LOST_LEADER_MS_MAX: u64 = 1000;
 
+/// How long such an answer waits on after the election. The new leader needs a moment to apply the same metadata, and a
+/// client that it refuses backs off for 100 ms or more.
+pub(crate) const NEW_LEADER_MS: u64 = 10;
+
 /// Bytes of a metadata snapshot. A larger one is neither read nor loaded from the leader.
 pub(crate) const SNAPSHOT_BYTES_MAX: u64 = 2 * 1024 * 1024 * 1024;
 
@@ -110,10 +114,6 @@ pub(crate) const AUDIT_NAME_CHARS_MAX: usize = 256;
 
 /// How long the only voter waits at its stop until the observers know that its broker is fenced.
 pub(crate) const LAST_COMMIT_MS_MAX: u64 = 1000;
-
-/// Users and client ids whose use of quotas is remembered. At the bound those are forgotten that have used nothing for as long as is
-/// measured.
-pub(crate) const QUOTA_USERS_MAX: usize = 10_000;
 
 /// How long a client may take for its TLS handshake, and again for its first login.
 pub(crate) const AUTHENTICATION_MS_MAX: u64 = 30_000;

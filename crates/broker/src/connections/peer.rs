@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -26,6 +27,8 @@ pub(crate) struct Peer {
     pub(crate) session: Session,
     /// Until when a quota keeps the connection from being read.
     pub(crate) muted_until: Mutex<Option<Instant>>,
+    /// Whether ApiVersions has named librdkafka or one of its bindings.
+    pub(crate) is_librdkafka: AtomicBool,
     /// The broker whose heartbeats come from there.
     pub(crate) heartbeats_of: Mutex<Option<Incarnation>>,
 }

@@ -3,6 +3,8 @@
 //! The answer to an unknown version is version 0 with one entry, this API's own range, so that any client can go on from there.
 //! From v5 on a client may say which cluster and node it means to talk to (KIP-1242).
 
+use std::sync::atomic::Ordering;
+
 use klamm_metadata::features;
 use klamm_protocol::messages::api_versions_request::ApiVersionsRequest;
 use klamm_protocol::messages::api_versions_response::{
@@ -19,6 +21,9 @@ const ZERO_MIN_FEATURES_SINCE: i16 = 4;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: ApiVersionsRequest<'_> = context.decode(&mut body)?;
+    let name = &request.client_software_name;
+    let is_librdkafka = name.contains("rdkafka") || name.starts_with("confluent-kafka-");
+    context.peer.is_librdkafka.store(is_librdkafka, Ordering::Relaxed);
     match check(context.broker, context.version, &request) {
         Ok(()) => context.respond(&answer(context)),
         Err(error_code) => context.respond(&ApiVersionsResponse { error_code, ..Default::default() }),

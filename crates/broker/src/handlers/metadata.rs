@@ -4,6 +4,7 @@
 
 use std::borrow::Cow;
 use std::collections::{BTreeSet, HashSet};
+use std::sync::atomic::Ordering;
 
 use klamm_metadata::MetadataImage;
 use klamm_metadata::partition::Partition;
@@ -134,9 +135,16 @@ fn answer<'r>(
             seen.map(|topic| view.topic(topic)).collect()
         }
     };
-    let brokers = view.brokers();
+    let mut brokers = view.brokers(|_, is_fenced| !is_fenced);
+    let controller_id = some_broker(&brokers, peer);
+    // librdkafka forgets a partition's new leader if the same answer drops the old one from the brokers, and asks again
+    // only after a second. So a lost leader stays in its list for a moment.
+    if peer.is_librdkafka.load(Ordering::Relaxed) {
+        let lost = broker.lost_leaders();
+        brokers.extend(view.brokers(|id, is_fenced| is_fenced && lost.contains(&id)));
+    }
     MetadataResponse {
-        controller_id: some_broker(&brokers, peer),
+        controller_id,
         brokers,
         cluster_id: Some(broker.cluster_id().to_owned().into()),
         topics,
@@ -167,9 +175,9 @@ struct View<'v> {
 }
 
 impl View<'_> {
-    fn brokers(&self) -> Vec<MetadataResponseBroker<'static>> {
-        let alive = self.image.cluster.brokers().filter(|broker| !broker.fenced);
-        alive
+    fn brokers(&self, is_listed: impl Fn(i32, bool) -> bool) -> Vec<MetadataResponseBroker<'static>> {
+        let listed = self.image.cluster.brokers().filter(|broker| is_listed(broker.id, broker.fenced));
+        listed
             .filter_map(|broker| {
                 let endpoint = broker.endpoint(&self.peer.listener)?;
                 Some(MetadataResponseBroker {

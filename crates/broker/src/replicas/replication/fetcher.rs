@@ -75,7 +75,7 @@ impl Task {
         let Some(request) = self.fetcher.next_request(now_ms) else {
             return self.rest(now_ms).await;
         };
-        match self.exchange(&request).await {
+        match self.exchange(&request, now_ms).await {
             Ok(Exchanged::Answered) => {
                 self.failures = 0;
                 self.broker.fetchers().lost_leaders().find(self.slot.leader_id);
@@ -148,13 +148,17 @@ impl Task {
         self.fetcher.unanswered();
     }
 
-    async fn exchange(&mut self, request: &FetcherRequest) -> Result<Exchanged, FetcherError> {
+    async fn exchange(&mut self, request: &FetcherRequest, now_ms: i64) -> Result<Exchanged, FetcherError> {
         let timeout = Duration::from_millis(self.broker.config().replica_socket_timeout_ms.max(1) as u64);
         let mut connection = match self.connection.take() {
             Some(connection) => connection,
             None => self.dial(timeout).await?,
         };
-        let request = fetch_request(&self.broker, request);
+        let mut request = fetch_request(&self.broker, request);
+        // A partition that is backing off must not wait until the long poll for the others ends.
+        if let Some(due_ms) = self.fetcher.next_due_ms(now_ms) {
+            request.max_wait_ms = (due_ms - now_ms).min(request.max_wait_ms.into()) as i32;
+        }
         let answer = tokio::select! {
             biased;
             answer = connection.call_frame(&request, timeout) => answer?,

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
 use crate::broker::Broker;
-use crate::limits::LOST_LEADER_MS_MAX;
+use crate::limits::{LOST_LEADER_MS_MAX, NEW_LEADER_MS};
 
 /// The leaders that are lost, and since when.
 #[derive(Default)]
@@ -75,9 +75,14 @@ impl LostLeaders {
 }
 
 impl Broker {
+    /// Returns the brokers whose connection has ended a moment ago.
+    pub(crate) fn lost_leaders(&self) -> BTreeSet<i32> {
+        self.fetchers().lost_leaders().recent(self.environment().clock.monotonic_ms())
+    }
+
     /// Whether an answer from the present metadata would name a lost leader; `names` looks for any of the given ones.
     pub(crate) fn names_lost_leader(&self, names: impl Fn(&MetadataImage, &BTreeSet<i32>) -> bool) -> bool {
-        let lost = self.fetchers().lost_leaders().recent(self.environment().clock.monotonic_ms());
+        let lost = self.lost_leaders();
         !lost.is_empty() && names(&self.image(), &lost)
     }
 
@@ -89,6 +94,7 @@ impl Broker {
             |lost| names(&self.image(), lost),
         );
         let _ = tokio::time::timeout(Duration::from_millis(LOST_LEADER_MS_MAX), elected).await;
+        tokio::time::sleep(Duration::from_millis(NEW_LEADER_MS)).await;
     }
 }
 
