@@ -1,63 +1,13 @@
 //! Kafka Connect without a JVM: its runtime, and the API that connectors are written against.
 //!
 //! A connector is two small types. The connector decides how its work is divided among tasks, and a task moves records.
-//! This source brings the time every second:
+//! This program is a worker with a source of its own, which brings a tick every second:
 //!
-//! ```
-//! use std::time::Duration;
-//!
-//! use klamm_connect::config::{Config, ConfigDef, Setting, Settings};
-//! use klamm_connect::data::Map;
-//! use klamm_connect::{
-//!     Error, Plugin, Plugins, SourceConnector, SourceConnectorContext, SourceRecord, SourceTask, SourceTaskContext,
-//! };
-//!
-//! struct Clock(Config);
-//!
-//! impl SourceConnector for Clock {
-//!     type Task = ClockTask;
-//!
-//!     fn config() -> ConfigDef {
-//!         ConfigDef::new()
-//!             .define(Setting::string("topic").doc("Topic that the ticks go to."))
-//!             .define(Setting::long("interval.ms").default("1000").at_least(1).doc("Time between two ticks."))
-//!     }
-//!
-//!     async fn start(config: Config, _context: SourceConnectorContext) -> Result<Self, Error> {
-//!         Ok(Self(config))
-//!     }
-//!
-//!     async fn task_configs(&self, _max_tasks: usize) -> Result<Vec<Settings>, Error> {
-//!         Ok(vec![self.0.settings().clone()])
-//!     }
-//! }
-//!
-//! struct ClockTask {
-//!     topic: String,
-//!     interval: Duration,
-//!     ticks: i64,
-//! }
-//!
-//! impl SourceTask for ClockTask {
-//!     async fn start(config: Config, context: SourceTaskContext) -> Result<Self, Error> {
-//!         let stored = context.offset(&Map::new()).await?;
-//!         let ticks = stored.and_then(|offset| offset.get("ticks")?.as_i64()).unwrap_or(0);
-//!         Ok(Self { topic: config.get("topic")?, interval: config.get("interval.ms")?, ticks })
-//!     }
-//!
-//!     async fn poll(&mut self) -> Result<Vec<SourceRecord>, Error> {
-//!         tokio::time::sleep(self.interval).await;
-//!         self.ticks += 1;
-//!         let record = SourceRecord::new(self.topic.as_str(), format!("tick {}", self.ticks));
-//!         Ok(vec![record.at(Map::new(), Map::from([("ticks", self.ticks.into())]))])
-//!     }
-//! }
-//!
-//! let plugins = Plugins::built_in().with(Plugin::source::<Clock>("example.ClockConnector").alias("clock"));
-//! assert!(plugins.connector("clock").is_some());
+//! ```no_run
+#![doc = include_str!("../examples/clock.rs")]
 //! ```
 //!
-//! A sink is written the same way with [`SinkConnector`] and [`SinkTask`]. [`run`] starts a worker with such plug-ins.
+//! A sink is written the same way with [`SinkConnector`] and [`SinkTask`].
 //!
 //! Inside a worker, `rest` checks requests with `validation` and writes them to the config topic (`store`). The `group` assigns
 //! connectors and tasks to workers, and the `herder` keeps a `runner` going for each one that is assigned here.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use klamm_client::NewTopic;
+use klamm_client::{ConsumerConfig, NewTopic, ProducerConfig};
 use klamm_config::providers::Providers;
 
 use crate::Error;
@@ -62,6 +62,15 @@ fn definition() -> ConfigDef {
     settings.into_iter().fold(ConfigDef::new(), ConfigDef::define)
 }
 
+fn is_known(name: &str) -> bool {
+    const FAMILIES: &str = "admin. consumer. producer. key.converter. value.converter. header.converter. config.providers \
+        config.storage. offset.storage. status.storage. listeners.https. rest.advertised. ssl. \
+        klamm.exec.allow klamm.rest.credentials.file";
+    FAMILIES.split(' ').any(|prefix| name.starts_with(prefix))
+        || definition().setting(name).is_some()
+        || [ProducerConfig::names(), ConsumerConfig::names()].concat().contains(&name)
+}
+
 /// `exactly.once.source.support`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ExactlyOnce {
@@ -92,6 +101,10 @@ impl WorkerSettings {
     pub(crate) fn new(settings: &Settings, is_standalone: bool) -> Result<Self, Error> {
         let providers = Providers::new(|name| settings.get(name).map(String::as_str));
         let config = Config::new(definition(), resolve(&providers, settings))?;
+        settings
+            .keys()
+            .filter(|name| !is_known(name))
+            .for_each(|name| tracing::warn!("worker setting {name} has no effect"));
         let backoff = Backoff {
             pause: config.get("klamm.restart.backoff.ms")?,
             max: config.get("klamm.restart.backoff.max.ms")?,

@@ -252,7 +252,8 @@ impl<'p> Produce<'p> {
         let records = records.ok_or(ErrorCode::INVALID_RECORD)?;
         let mut rules = partition.produce_rules(self.context.now_ms);
         rules.zstd_allowed = self.context.version >= ZSTD_SINCE;
-        let batch = validate_produce(records, &rules).map_err(|error| Refusal::invalid(error).by(partition))?;
+        let batch =
+            validate_produce(records, &rules).map_err(|error| Refusal::invalid(error).by(partition))?;
         let appended = self.append_batch(partition, batch, place)?;
         Ok((partition, appended))
     }

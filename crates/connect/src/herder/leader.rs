@@ -58,7 +58,7 @@ impl Herder {
         if role.is_leader { Ok(role.rebalances) } else { Err(Refusal::Forward(role.leader_url.clone())) }
     }
 
-    /// Takes the lead after each rebalance that gives it, rotates the session key and deletes orphaned statuses.
+    /// Takes the lead after each rebalance that gives it, rotates the session key and corrects statuses.
     pub(crate) async fn keep_house(&self) {
         let mut role = self.role.subscribe();
         let (mut orphans, mut due) = (Jobs::new(), Instant::now() + HOUSEKEEPING_INTERVAL);
@@ -66,6 +66,7 @@ impl Herder {
             let is_due = Instant::now() >= due;
             if is_due {
                 due = Instant::now() + HOUSEKEEPING_INTERVAL;
+                self.restore_statuses().await;
             }
             if let Ok(mut lead) = self.lead().await {
                 if let Err(error) = lead.rotate_session_key().await {

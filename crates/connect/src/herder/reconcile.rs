@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout_at};
 use super::{Herder, Refusal};
 use crate::job::Job;
 use crate::runner::Runner;
-use crate::store::statuses::State;
+use crate::store::statuses::{State, Status};
 
 #[derive(Default)]
 pub(super) struct RunningJobs {
@@ -58,15 +58,24 @@ impl Herder {
             self.end(&mut running, vec![(job.clone(), Some(State::Unassigned))]).await;
             self.start_missing(&mut running);
         }
-        let Some(mut state) = running.runners.get(job).map(|runner| runner.state.clone()) else {
+        let Some(mut status) = running.runners.get(job).map(|runner| runner.status.clone()) else {
             self.check_leader()?;
             return Err(Refusal::Forward(self.role.borrow().owners.get(job).cloned()));
         };
         drop(running);
-        Ok(state
-            .wait_for(|state| *state != State::Unassigned)
-            .await
-            .map_or(State::Unassigned, |state| *state))
+        Ok(status.wait_for(|it| it.state != State::Unassigned).await.map_or(State::Unassigned, |it| it.state))
+    }
+
+    /// Writes the status of a job again if a zombie of an earlier generation has overwritten it.
+    pub(super) async fn restore_statuses(&self) {
+        let generation = self.role.borrow().generation;
+        let is_stale = |stored: &Status| stored.worker_id != self.id && stored.generation < generation;
+        for (job, runner) in &self.running.lock().await.runners {
+            let own = Status { generation, ..runner.status.borrow().clone() };
+            if own.state != State::Unassigned && self.statuses.state().jobs.get(job).is_some_and(is_stale) {
+                self.statuses.put(job, Some(own)).await;
+            }
+        }
     }
 
     /// Ends all jobs for good.
@@ -82,7 +91,7 @@ impl Herder {
         let mut outdated = Vec::new();
         for (job, runner) in &mut running.runners {
             let seen = std::mem::replace(&mut runner.config_offset, configs.offset);
-            let is_failed = *runner.state.borrow() == State::Failed;
+            let is_failed = runner.status.borrow().state == State::Failed;
             match configs.find(job) {
                 None => outdated.push((job.clone(), None)),
                 Some(it) if running.is_closed || !self.owns(job) || it.is_reconfigured_since(seen, job) => {

@@ -8,7 +8,7 @@ use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
 use crate::herder::Refusal;
-use crate::limits::SETTINGS_MAX;
+use crate::limits::{ITEMS_MAX, SETTINGS_MAX};
 use crate::validation::Submitted;
 
 pub(super) const ENTITIES: &str = "org.apache.kafka.connect.runtime.rest.entities";
@@ -74,6 +74,9 @@ impl<'a> Node<'a> {
             return Err(self.mismatch(&format!("java.util.ArrayList<{class}>")));
         }
         let items: Vec<&RawValue> = if self.is_null() { Vec::new() } else { self.parse()? };
+        if items.len() > ITEMS_MAX {
+            return Err(self.refuse(&format!("More than {ITEMS_MAX} items")));
+        }
         Ok(items
             .iter()
             .enumerate()

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use axum::handler::HandlerWithoutStateExt;
 use tokio::net::TcpListener;
 
+use super::https::HttpsListener;
 use super::{Api, Guard, ResponseHeaders};
 use crate::background::Background;
 use crate::config::Config;
@@ -84,12 +85,11 @@ impl Listeners {
                 )?,
                 headers: if is_regular { ResponseHeaders::new(config)? } else { ResponseHeaders::default() },
             });
-            let service = (move |request| api.serve(request)).into_make_service();
-            let cancelled = Arc::clone(herder).cancelled();
-            servers.push(Background::spawn(Box::pin(async move {
-                // It never fails: errors of accepting are retried.
-                let _ = axum::serve(listener.socket, service).with_graceful_shutdown(cancelled).await;
-            })));
+            let setting = if is_regular { "listeners" } else { "admin.listeners" };
+            servers.push(match listener.scheme {
+                "https" => serve_on(HttpsListener::new(listener.socket, config, setting)?, api),
+                _ => serve_on(listener.socket, api),
+            });
         }
         Ok(servers)
     }
@@ -113,9 +113,18 @@ async fn bind_all(config: &Config, setting: &str) -> Result<Vec<Listener>, Error
 fn parse(url: &str) -> Option<(&'static str, &str, u16)> {
     let (scheme, authority) = url.trim_end_matches('/').split_once("://")?;
     let (host, port) = authority.rsplit_once(':')?;
-    Some((["http"].into_iter().find(|it| it.eq_ignore_ascii_case(scheme))?, host, port.parse().ok()?))
+    Some((
+        ["http", "https"].into_iter().find(|it| it.eq_ignore_ascii_case(scheme))?,
+        host,
+        port.parse().ok()?,
+    ))
 }
 
-pub(crate) fn peer_client(_config: &Config) -> Result<reqwest::ClientBuilder, Error> {
-    Ok(klamm_net::http::client_builder())
+fn serve_on(socket: impl axum::serve::Listener<Addr = SocketAddr>, api: Arc<Api>) -> Background {
+    let cancelled = Arc::clone(&api.herder).cancelled();
+    let service = (move |request| api.serve(request)).into_make_service();
+    Background::spawn(Box::pin(async move {
+        // It never fails: errors of accepting are retried.
+        let _ = axum::serve(socket, service).with_graceful_shutdown(cancelled).await;
+    }))
 }

@@ -39,7 +39,8 @@ type Order = Option<TargetState>;
 pub(crate) struct Runner {
     /// Records of the config topic before this offset have been acted on.
     pub(crate) config_offset: i64,
-    pub(crate) state: watch::Receiver<State>,
+    /// The status that the job reported last.
+    pub(crate) status: watch::Receiver<Status>,
     orders: watch::Sender<Order>,
     task: Background,
 }
@@ -49,7 +50,7 @@ impl Runner {
     pub(crate) fn start(herder: &Arc<Herder>, job: &Job, configs: &ConfigState) -> Self {
         let connector = &configs.connectors[&job.connector];
         let orders = watch::Sender::new(Some(configs.target(&job.connector)));
-        let (reports, state) = watch::channel(State::Unassigned);
+        let (reports, status) = watch::channel(herder.status(State::Unassigned));
         let run = Run {
             herder: Arc::clone(herder),
             job: job.clone(),
@@ -60,13 +61,12 @@ impl Runner {
             counters: herder.metrics.register(job),
             orders: orders.subscribe(),
             reports,
-            trace: None,
             version: None,
         };
         let running = select(Arc::clone(herder).cancelled().boxed(), run.supervise().boxed());
         Self {
             config_offset: configs.offset,
-            state,
+            status,
             orders,
             task: Background::spawn(running.map(drop).boxed()),
         }
@@ -92,8 +92,7 @@ struct Run {
     config_offset: i64,
     counters: Arc<Counters>,
     orders: watch::Receiver<Order>,
-    reports: watch::Sender<State>,
-    trace: Option<String>,
+    reports: watch::Sender<Status>,
     version: Option<String>,
 }
 
@@ -178,18 +177,12 @@ impl Run {
     /// Writes the status if it has changed. A running task's error is one that it is retrying.
     async fn report(&mut self, state: State, error: Option<&Error>) {
         let trace = error.map(trace);
-        if *self.reports.borrow() == state && self.trace == trace {
+        if matches!(&*self.reports.borrow(), last if last.state == state && last.trace == trace) {
             return;
         }
-        self.trace.clone_from(&trace);
-        self.herder
-            .statuses
-            .put(
-                &self.job,
-                Some(Status { trace, version: self.version.clone(), ..self.herder.status(state) }),
-            )
-            .await;
-        self.reports.send_replace(state);
+        let status = Status { trace, version: self.version.clone(), ..self.herder.status(state) };
+        self.reports.send_replace(status.clone());
+        self.herder.statuses.put(&self.job, Some(status)).await;
     }
 
     async fn note_topic(&self, topic: &str) {

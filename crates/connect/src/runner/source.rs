@@ -126,6 +126,8 @@ impl Source<'_> {
             self.run.report(State::Running, None).await;
             while self.run.order() == Some(TargetState::Started) {
                 self.step().await?;
+                // A task whose records are all filtered out might never wait.
+                tokio::task::consume_budget().await;
             }
             if self.transactions != Transactions::ByConnector {
                 self.flush().await;

@@ -21,7 +21,9 @@ impl Scenario {
         let is_repeated = step["until"] == true || text(&request["path"]).contains("/restart?");
         let checked = if is_repeated { eventually(check).await } else { check().await };
         checked.map_err(|difference| format!("{} {}: {difference}", request["method"], request["path"]))?;
-        let has_changed = request["method"] != "GET" && step["response"]["status"].as_u64() < Some(300);
+        let has_changed = request["method"] != "GET"
+            && text(&request["path"]).starts_with("/connectors")
+            && step["response"]["status"].as_u64() < Some(300);
         if has_changed { eventually(async || self.check_settled().await).await } else { Ok(()) }
     }
 

@@ -70,3 +70,24 @@ async fn a_providers_value_reaches_the_task_but_no_config_record_or_error() {
     let error = worker.put_connector("c", connector).await.unwrap_err();
     assert!(!format!("{error} {:?}", broker.read("connect-configs").await).contains("hush"));
 }
+
+#[tokio::test]
+async fn workers_call_each_other_over_https_with_client_certificates() {
+    let broker = Broker::start().await;
+    let identity = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    let (certificate, key) = (identity.cert.pem(), identity.signing_key.serialize_pem());
+    let own = [
+        ("listeners", "https://127.0.0.1:0"),
+        ("listeners.https.ssl.client.auth", "required"),
+        ("listeners.https.ssl.keystore.type", "PEM"),
+        ("listeners.https.ssl.keystore.key", &key),
+        ("listeners.https.ssl.keystore.certificate.chain", &certificate),
+        ("listeners.https.ssl.truststore.type", "PEM"),
+        ("listeners.https.ssl.truststore.certificates", &certificate),
+    ];
+    let (leader, follower) = (worker(&broker, &own).await, worker(&broker, &own).await);
+    follower.put_connector("n", settings(&[("connector.class", "numbers")])).await.unwrap();
+    let trusted = [reqwest::Certificate::from_pem(certificate.as_bytes()).unwrap()];
+    let stranger = klamm_net::http::client_builder().no_proxy().tls_certs_merge(trusted).build().unwrap();
+    assert!(stranger.get(leader.url()).send().await.is_err());
+}
