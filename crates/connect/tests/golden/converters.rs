@@ -54,6 +54,16 @@ fn deep_nesting_does_not_overflow_the_stack() {
     assert_eq!(decode("SimpleHeaderConverter").unwrap().value.as_str(), Some(&*deep));
 }
 
+#[test]
+fn floats_that_json_lacks_come_back() {
+    let converter = converter(&serde_json::json!({ "converter": "JsonConverter" })).unwrap();
+    for text in ["NaN", "Infinity", "-Infinity"] {
+        let float = data(&"float64".into(), &serde_json::json!({ "f64": text })).unwrap();
+        let bytes = converter.encode("t", &float).unwrap();
+        assert_eq!(converter.decode("t", bytes.as_deref()).unwrap().value.to_string(), text);
+    }
+}
+
 fn converter(vector: &Json) -> Result<Arc<dyn Converter>, Failure> {
     vectors::plugin(&vector["converter"])
         .new_converter(vectors::settings(vector), vector["key"] == true)

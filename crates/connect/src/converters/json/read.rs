@@ -101,6 +101,12 @@ impl Rules {
                 .map_err(|error| Error::data("Invalid bytes field").caused_by(error)),
             (_, Type::String | Type::Bytes, _) => Ok(Value::Null),
             (_, kind, Node::Number(digits)) => number(digits, kind),
+            // Kafka writes these three as strings too, but reads them back as 0.
+            (_, kind @ (Type::Float32 | Type::Float64), Node::String(text))
+                if matches!(&*text, "NaN" | "Infinity" | "-Infinity") =>
+            {
+                number(&text, kind)
+            }
             (_, kind, _) => number("0", kind),
         }
     }
