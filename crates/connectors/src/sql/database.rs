@@ -174,12 +174,18 @@ driver!(sqlx::sqlite::SqliteConnectOptions, sqlx::SqliteConnection, |row, index|
         .or_else(|_| row.try_get_unchecked(index))
 });
 
-fn collect<R: Row>(rows: &[R], cell: fn(&R, usize) -> sqlx::Result<Option<Vec<u8>>>) -> sqlx::Result<Rows> {
+fn collect<R: Row>(rows: &[R], cell: fn(&R, usize) -> sqlx::Result<Option<Vec<u8>>>) -> sqlx::Result<Rows>
+where
+    str: sqlx::Type<R::Database>,
+{
     let columns = rows.first().map(Row::columns).unwrap_or_default();
+    // MySQL's driver calls text with a binary collation a BLOB, and MariaDB's JSON is such text.
+    let type_name =
+        |info| if <str as sqlx::Type<R::Database>>::compatible(info) { "TEXT" } else { info.name() };
     Ok(Rows {
         columns: columns
             .iter()
-            .map(|column| (column.name().to_owned(), column.type_info().name().to_owned()))
+            .map(|column| (column.name().to_owned(), type_name(column.type_info()).to_owned()))
             .collect(),
         rows: rows
             .iter()

@@ -197,7 +197,7 @@ impl SqlSource {
             let index =
                 columns.iter().position(|(name, _)| dialect.folded(name) == dialect.folded(column))?;
             let text = str::from_utf8(row[index].as_ref()?).ok()?;
-            let is_text = ["TEXT", "CHAR"].iter().any(|ending| columns[index].1.ends_with(ending));
+            let is_text = columns[index].1 == "TEXT";
             Some((
                 role.as_str().into(),
                 text.parse().ok().filter(|_| !is_text).map_or_else(|| text.into(), Value::Int64),
