@@ -1,0 +1,230 @@
+//! A client of the REST API, for Klamm's registry and for Confluent's.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use reqwest::Method;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use url::Url;
+
+use crate::api::MEDIA_TYPE;
+use crate::formats::{Import, Parsed};
+use crate::limits::{IMPORTS_MAX, RESPONSE_BYTES_MAX};
+use crate::schema::{Guid, Schema};
+use crate::store::subject;
+use crate::wire::SchemaId;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A client of a schema registry. Clones share connections.
+#[derive(Clone)]
+pub struct Client {
+    http: reqwest::Client,
+    nodes: Vec<Url>,
+}
+
+/// A version of a subject.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Registered {
+    /// The subject.
+    pub subject: String,
+    /// The version.
+    pub version: i32,
+    /// The schema's id.
+    pub id: i32,
+    /// The schema's guid.
+    pub guid: Guid,
+    /// The schema as the registry keeps it.
+    pub schema: Schema,
+}
+
+/// Why a request or a serde failed.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The address is not an HTTP URL.
+    #[error("the address of a schema registry must look like http://host:8081")]
+    Address,
+    /// No node gave an answer of a schema registry.
+    #[error("no answer from the schema registry: {0}")]
+    Unreachable(String),
+    /// The registry refused.
+    #[error("the schema registry answered {code}: {message}")]
+    Refused {
+        /// Confluent's error code, such as 40401 for an unknown subject or 40901 for an incompatible schema.
+        code: u32,
+        /// The registry's message.
+        message: String,
+    },
+    /// A registered schema cannot be used.
+    #[error("the schema cannot be used: {0}")]
+    Schema(String),
+    /// The bytes were not written by a serializer of a schema registry.
+    #[error("it does not begin with a schema id")]
+    NoSchemaId,
+    /// A value and its schema do not match.
+    #[error("it does not fit schema {0}: {1}")]
+    Value(SchemaId, String),
+}
+
+impl Client {
+    /// Takes one URL, or several with commas, which are tried in order. A URL may hold `user:password@` and `/contexts/NAME`.
+    pub fn new(urls: &str) -> Result<Self, Error> {
+        let node =
+            |url: &str| Url::parse(url.trim()).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
+        let nodes = urls.split(',').map(node).collect::<Option<_>>().ok_or(Error::Address)?;
+        let http =
+            klamm_net::http::client_builder().connect_timeout(CONNECT_TIMEOUT).timeout(REQUEST_TIMEOUT);
+        Ok(Self { http: http.build().map_err(|error| Error::Unreachable(causes(&error)))?, nodes })
+    }
+
+    /// Registers a schema, unless the subject has it already.
+    pub async fn register(&self, subject: &str, schema: &Schema) -> Result<Registered, Error> {
+        let mut answer =
+            self.call(Method::POST, &["subjects", subject, "versions"], "", json!(schema)).await?;
+        // Older registries answer with the id alone.
+        if answer["version"].is_null() {
+            return self.look_up(subject, schema).await;
+        }
+        answer["subject"] = subject.into();
+        registered(&answer)
+    }
+
+    /// Returns the version of a subject that has this schema.
+    pub async fn look_up(&self, subject: &str, schema: &Schema) -> Result<Registered, Error> {
+        registered(&self.call(Method::POST, &["subjects", subject], "", json!(schema)).await?)
+    }
+
+    /// Returns the latest version of a subject.
+    pub async fn latest(&self, subject: &str) -> Result<Registered, Error> {
+        registered(&self.get(&["subjects", subject, "versions", "latest"], "").await?)
+    }
+
+    /// Returns a version of a subject, also a soft-deleted one.
+    pub async fn version(&self, subject: &str, version: i32) -> Result<Registered, Error> {
+        registered(&self.get(&["subjects", subject, "versions", &version.to_string()], "deleted=true").await?)
+    }
+
+    /// Returns the schema with an id or guid.
+    pub async fn schema(&self, id: SchemaId) -> Result<Schema, Error> {
+        let kind = if matches!(id, SchemaId::Id(_)) { "ids" } else { "guids" };
+        read(&self.get(&["schemas", kind, &id.to_string()], "referenceFormat=qualified").await?)
+    }
+
+    /// Returns the names of all subjects.
+    pub async fn subjects(&self) -> Result<Vec<String>, Error> {
+        read(&self.get(&["subjects"], "").await?)
+    }
+
+    /// Returns the version numbers of a subject.
+    pub async fn versions(&self, subject: &str) -> Result<Vec<i32>, Error> {
+        read(&self.get(&["subjects", subject, "versions"], "").await?)
+    }
+
+    /// Returns the reasons why a subject would refuse a schema; none if it is compatible.
+    pub async fn incompatibilities(&self, subject: &str, schema: &Schema) -> Result<Vec<String>, Error> {
+        let path = ["compatibility", "subjects", subject, "versions"];
+        let answer = self.call(Method::POST, &path, "verbose=true", json!(schema)).await?;
+        if answer["is_compatible"] == true { Ok(Vec::new()) } else { read(&answer["messages"]) }
+    }
+
+    /// Sets a subject's compatibility level, such as `FULL_TRANSITIVE`.
+    pub async fn set_compatibility(&self, subject: &str, level: &str) -> Result<(), Error> {
+        self.call(Method::PUT, &["config", subject], "", json!({"compatibility": level})).await.map(drop)
+    }
+
+    /// Soft-deletes a subject and returns its versions. Their ids stay readable.
+    pub async fn delete_subject(&self, subject: &str) -> Result<Vec<i32>, Error> {
+        read(&self.call(Method::DELETE, &["subjects", subject], "", Value::Null).await?)
+    }
+
+    /// Fetches all that a schema refers to, depth first, and parses it.
+    pub(crate) async fn parse(&self, subject: &str, schema: &Schema) -> Result<Parsed, Error> {
+        let (mut imports, mut seen) = (Vec::new(), HashSet::new());
+        let mut open = vec![(subject.to_owned(), schema.references.clone().into_iter(), None)];
+        while let Some((parent, references, _)) = open.last_mut() {
+            let Some(reference) = references.find(|reference| seen.insert(reference.name.clone())) else {
+                imports.extend(open.pop().and_then(|(_, _, import)| import));
+                continue;
+            };
+            if seen.len() > IMPORTS_MAX {
+                return Err(Error::Schema(format!("it has more than {IMPORTS_MAX} references")));
+            }
+            let Registered { subject, schema, .. } =
+                self.version(&subject::beside(parent, &reference.subject), reference.version).await?;
+            open.push((
+                subject,
+                schema.references.into_iter(),
+                Some(Import { name: reference.name, text: schema.text }),
+            ));
+        }
+        Parsed::new(schema, &imports).map_err(Error::Schema)
+    }
+
+    async fn get(&self, path: &[&str], query: &str) -> Result<Value, Error> {
+        self.call(Method::GET, path, query, Value::Null).await
+    }
+
+    async fn call(&self, method: Method, path: &[&str], query: &str, body: Value) -> Result<Value, Error> {
+        let mut failure = Error::Address;
+        for mut url in self.nodes.iter().cloned() {
+            url.path_segments_mut().map_err(|()| Error::Address)?.pop_if_empty().extend(path);
+            url.set_query(Some(query).filter(|query| !query.is_empty()));
+            let request = self.http.request(method.clone(), url).header("Content-Type", MEDIA_TYPE);
+            match send(if body.is_null() { request } else { request.body(body.to_string()) }).await {
+                Err(error @ (Error::Unreachable(_) | Error::Refused { code: 500..600 | 50000.., .. })) => {
+                    failure = error
+                }
+                result => return result,
+            }
+        }
+        Err(failure)
+    }
+}
+
+async fn send(request: reqwest::RequestBuilder) -> Result<Value, Error> {
+    let response = request.send().await.map_err(|error| Error::Unreachable(causes(&error)))?;
+    let (status, url) = (response.status(), response.url().clone());
+    match serde_json::from_str::<Value>(&read_body(response).await.map_err(Error::Unreachable)?) {
+        Ok(json) if status.is_success() => Ok(json),
+        Ok(json) => Err(Error::Refused {
+            code: read(&json["error_code"]).unwrap_or(status.as_u16().into()),
+            message: read(&json["message"]).unwrap_or_default(),
+        }),
+        Err(_) => Err(Error::Unreachable(format!("{url} answered {status} without JSON"))),
+    }
+}
+
+pub(crate) async fn read_body(mut response: reqwest::Response) -> Result<String, String> {
+    let mut body = Vec::new();
+    while let Some(chunk) = response.chunk().await.map_err(|error| causes(&error))? {
+        body.extend_from_slice(&chunk);
+        if body.len() > RESPONSE_BYTES_MAX {
+            return Err(format!("the answer has more than {RESPONSE_BYTES_MAX} bytes"));
+        }
+    }
+    String::from_utf8(body).map_err(|_| "the answer is not UTF-8".to_owned())
+}
+
+/// Returns an error with its root cause, which reqwest leaves out of its message.
+pub(crate) fn causes(error: &dyn std::error::Error) -> String {
+    let root = std::iter::successors(error.source(), |cause| cause.source()).last();
+    root.map_or_else(|| error.to_string(), |root| format!("{error}: {root}"))
+}
+
+fn read<T: DeserializeOwned>(json: &Value) -> Result<T, Error> {
+    T::deserialize(json).map_err(|error| Error::Unreachable(format!("its answer has another form: {error}")))
+}
+
+fn registered(json: &Value) -> Result<Registered, Error> {
+    let schema: Schema = read(json)?;
+    let guid = json["guid"].as_str().and_then(Guid::parse).unwrap_or_else(|| schema.guid());
+    Ok(Registered {
+        subject: read(&json["subject"])?,
+        version: read(&json["version"])?,
+        id: read(&json["id"])?,
+        guid,
+        schema,
+    })
+}

@@ -1,0 +1,156 @@
+//! Checks a value against a JSON Schema before it is serialized.
+//!
+//! `format`, `unevaluatedProperties`, `unevaluatedItems`, `$dynamicRef` and patterns that need backtracking are not checked.
+
+use std::collections::HashSet;
+
+use serde_json::{Map, Value};
+
+use super::{Array, Combinator, Graph, Id, JsonSchema, Node, Object, Others, ROOT, Shape, is_multiple};
+use crate::limits::Budget;
+
+impl JsonSchema {
+    pub(crate) fn check(&self, value: &Value) -> Result<(), String> {
+        let mut matcher = Matcher { graph: self.graph.as_ref()?, budget: Budget::default() };
+        let result = matcher.any(ROOT, value);
+        ensure(!matcher.budget.is_spent(), "the value is too large or nested too deeply").and(result)
+    }
+}
+
+struct Matcher<'a> {
+    graph: &'a Graph,
+    budget: Budget,
+}
+
+impl Matcher<'_> {
+    fn any(&mut self, id: Id, value: &Value) -> Result<(), String> {
+        ensure(self.budget.enter(), "")?;
+        let result = self.node(&self.graph.nodes[id], value);
+        self.budget.leave();
+        result
+    }
+
+    fn optional(&mut self, id: Option<Id>, value: &Value) -> Result<(), String> {
+        id.map_or(Ok(()), |id| self.any(id, value))
+    }
+
+    fn node(&mut self, node: &Node, value: &Value) -> Result<(), String> {
+        match (&node.shape, value) {
+            (Shape::Anything | Shape::Conditional([None, ..]), _) => Ok(()),
+            (Shape::Nothing, _) => Err("the schema does not allow it".to_owned()),
+            (Shape::Ref(id), _) => self.any(*id, value),
+            (Shape::Null, _) => ensure(value.is_null(), "expected null"),
+            (Shape::Boolean, _) => ensure(value.is_boolean(), "expected a boolean"),
+            (Shape::Const(only), _) => ensure(is_same(only, value), "it is not the value of const"),
+            (Shape::Enum(all), _) => {
+                ensure(all.iter().any(|one| is_same(one, value)), "it is not a value of enum")
+            }
+            (Shape::Not(id), _) => ensure(self.any(*id, value).is_err(), "it matches the schema of not"),
+            (Shape::Combined(Combinator::All, parts), _) => {
+                parts.iter().try_for_each(|id| self.any(*id, value))
+            }
+            (Shape::Combined(by, parts), _) => {
+                match parts.iter().filter(|id| self.any(**id, value).is_ok()).count() {
+                    0 => Err("it matches none of the alternatives".to_owned()),
+                    count => {
+                        ensure(count == 1 || *by == Combinator::Any, "it matches several schemas of oneOf")
+                    }
+                }
+            }
+            (Shape::Conditional([Some(condition), then, otherwise]), _) => {
+                let chosen = if self.any(*condition, value).is_ok() { then } else { otherwise };
+                self.optional(*chosen, value)
+            }
+            (Shape::Text(pattern), Value::String(text)) => {
+                let matches = pattern.as_ref().and_then(|pattern| pattern.matches(text));
+                ensure(matches != Some(false), "it does not match the pattern")?;
+                within_bounds(node, text.chars().count() as f64, &[])
+            }
+            (Shape::Number { is_integer, exclusive }, Value::Number(number)) => {
+                let number = number.as_f64().unwrap_or_default();
+                ensure(!is_integer || number.fract() == 0.0, "expected an integer")?;
+                within_bounds(node, number, exclusive)
+            }
+            (Shape::Object(object), Value::Object(members)) => {
+                within_bounds(node, members.len() as f64, &[])?;
+                self.object(object, members, value)
+            }
+            (Shape::Array(array), Value::Array(items)) => self.array(node, array, items),
+            (Shape::Text(_), _) => ensure(!node.is_typed, "expected a string"),
+            (Shape::Number { .. }, _) => ensure(!node.is_typed, "expected a number"),
+            (Shape::Object(_), _) => ensure(!node.is_typed, "expected an object"),
+            (Shape::Array(_), _) => ensure(!node.is_typed, "expected an array"),
+        }
+    }
+
+    fn object(&mut self, object: &Object, members: &Map<String, Value>, whole: &Value) -> Result<(), String> {
+        let dependent = members.keys().filter_map(|name| object.dependent_names.get(name)).flatten();
+        if let Some(name) = object.required.iter().chain(dependent).find(|name| !members.contains_key(*name))
+        {
+            return Err(format!("the property {name} is missing"));
+        }
+        for (name, member) in members {
+            self.optional(object.dependent_schemas.get(name).copied(), whole)?;
+            let listed: Vec<_> =
+                object.patterns_of(name).chain(object.properties.get(name).copied()).collect();
+            let named = self.optional(object.names, &name.as_str().into());
+            named
+                .and(self.member(&listed, object.others, member))
+                .map_err(|error| format!("{name}: {error}"))?;
+        }
+        Ok(())
+    }
+
+    fn array(&mut self, node: &Node, array: &Array, items: &[Value]) -> Result<(), String> {
+        within_bounds(node, items.len() as f64, &[])?;
+        let others = if array.tuple.is_empty() { Others::Open } else { array.others };
+        for (index, item) in items.iter().enumerate() {
+            let listed = array.tuple.get(index).copied().or(array.items);
+            self.member(listed.as_slice(), others, item).map_err(|error| format!("item {index}: {error}"))?;
+        }
+        if let Some(id) = array.contains {
+            let count = items.iter().filter(|item| self.any(id, item).is_ok()).count() as f64;
+            let bound = |keyword, default| node.bounds.get(keyword).copied().unwrap_or(default);
+            let allowed = bound("minContains", 1.0)..=bound("maxContains", f64::MAX);
+            ensure(allowed.contains(&count), "too few or too many items match contains")?;
+        }
+        ensure(
+            !array.is_unique || HashSet::<_>::from_iter(items).len() == items.len(),
+            "an item occurs twice",
+        )
+    }
+
+    fn member(&mut self, listed: &[Id], others: Others, value: &Value) -> Result<(), String> {
+        match (listed, others) {
+            ([], Others::Matching(id)) => self.any(id, value),
+            ([], Others::Closed) => Err("the schema does not allow it".to_owned()),
+            _ => listed.iter().try_for_each(|id| self.any(*id, value)),
+        }
+    }
+}
+
+/// `measure` is the number itself, or the length of a string, array or object.
+fn within_bounds(node: &Node, measure: f64, exclusive: &[&str]) -> Result<(), String> {
+    for (&keyword, &bound) in &node.bounds {
+        let holds = match keyword {
+            "minContains" | "maxContains" => true,
+            "multipleOf" => is_multiple(measure, bound),
+            "exclusiveMaximum" => measure < bound,
+            "exclusiveMinimum" => measure > bound,
+            _ if measure == bound => !exclusive.contains(&keyword),
+            _ => (measure < bound) == keyword.starts_with("max"),
+        };
+        if !holds {
+            return Err(format!("{measure} violates {keyword} {bound}"));
+        }
+    }
+    Ok(())
+}
+
+fn is_same(one: &Value, other: &Value) -> bool {
+    one == other || ((one.is_f64() || other.is_f64()) && one.as_f64() == other.as_f64())
+}
+
+fn ensure(holds: bool, otherwise: &str) -> Result<(), String> {
+    if holds { Ok(()) } else { Err(otherwise.to_owned()) }
+}

@@ -1,0 +1,125 @@
+//! The three schema languages: parsing, the text that is kept, compatibility, and values.
+//!
+//! The parsers are our own because an id belongs to a text byte for byte: a schema must be accepted and printed exactly as
+//! Confluent's registry does, or a client would get a second id for it after a takeover. Nothing here does any I/O.
+
+pub(crate) mod avro;
+pub(crate) mod json;
+pub(crate) mod protobuf;
+
+use self::avro::Avro;
+use self::json::JsonSchema;
+use self::protobuf::Protobuf;
+use crate::limits::{Budget, FAULTS_MAX};
+use crate::schema::{Schema, SchemaType};
+
+/// The text of a referenced schema, under the name that the referring one uses. In a list, a schema follows those that it uses.
+pub(crate) struct Import {
+    pub(crate) name: String,
+    pub(crate) text: String,
+}
+
+/// A schema together with all that it refers to.
+pub(crate) enum Parsed {
+    Avro(Avro),
+    Json(JsonSchema),
+    Protobuf(Box<Protobuf>),
+}
+
+/// One direction of a compatibility check.
+#[derive(Clone, Copy)]
+pub(crate) struct Check {
+    /// The word for the schema that reads, `new` or `old`.
+    pub(crate) reader: &'static str,
+    /// The word for the schema that the data was written with.
+    pub(crate) writer: &'static str,
+    /// Whether optional properties of a JSON Schema may come and go in any content model.
+    pub(crate) is_lenient: bool,
+}
+
+pub(crate) const OTHER_TYPE: &str = "Incompatible because of different schema type";
+
+impl Parsed {
+    pub(crate) fn new(schema: &Schema, imports: &[Import]) -> Result<Self, String> {
+        Ok(match &schema.schema_type {
+            SchemaType::Other(_) => return Err("the type must be AVRO, JSON or PROTOBUF".to_owned()),
+            SchemaType::Avro => Self::Avro(Avro::parse(&schema.text, imports)?),
+            SchemaType::Json => Self::Json(JsonSchema::parse(&schema.text, imports)?),
+            SchemaType::Protobuf => Self::Protobuf(Box::new(Protobuf::parse(&schema.text, imports)?)),
+        })
+    }
+
+    /// Checks the rules that only new schemas must meet; stored and imported ones may be older than the rules.
+    pub(crate) fn validate(&self) -> Result<(), String> {
+        match self {
+            Self::Avro(avro) => avro.validate(),
+            Self::Json(json) => json.validate(),
+            Self::Protobuf(protobuf) => protobuf.normalized().map(drop),
+        }
+    }
+
+    /// Returns the text that the registry keeps.
+    pub(crate) fn text(&self) -> String {
+        match self {
+            Self::Avro(avro) => avro.text(),
+            Self::Json(json) => json.text(),
+            Self::Protobuf(protobuf) => protobuf.text(),
+        }
+    }
+
+    /// Returns the text that the registry keeps with `normalize=true`.
+    pub(crate) fn normalized(&self) -> Result<String, String> {
+        match self {
+            Self::Avro(avro) => Ok(avro.normalized()),
+            Self::Json(json) => Ok(json.normalized()),
+            Self::Protobuf(protobuf) => protobuf.normalized(),
+        }
+    }
+
+    /// Returns the text for the query parameter `format`. An unknown format gives the kept text.
+    pub(crate) fn formatted(&self, format: &str) -> Result<String, String> {
+        match (self, format) {
+            (Self::Avro(avro), "resolved") => Ok(crate::java::json(avro.resolved())),
+            (Self::Protobuf(protobuf), "serialized") => protobuf.serialized(),
+            (Self::Protobuf(protobuf), "ignore_extensions") => Ok(protobuf.without_extensions()),
+            _ => Ok(self.text()),
+        }
+    }
+
+    /// Whether a lookup of one finds the other. Avro clients send a schema with its references written out.
+    pub(crate) fn is_equivalent(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Avro(one), Self::Avro(other)) => one.resolved() == other.resolved(),
+            _ => std::mem::discriminant(self) == std::mem::discriminant(other) && self.text() == other.text(),
+        }
+    }
+
+    pub(crate) fn top_level_fields(&self) -> Vec<&str> {
+        match self {
+            Self::Avro(avro) => avro.top_level_fields(),
+            Self::Json(json) => json.top_level_fields(),
+            Self::Protobuf(protobuf) => protobuf.top_level_fields(),
+        }
+    }
+
+    /// Returns the reasons why this schema cannot read all data that was written with `writer`.
+    pub(crate) fn faults_reading(&self, writer: &Self, check: Check) -> Vec<String> {
+        let budget = &mut Budget::default();
+        let mut faults = match (self, writer) {
+            (Self::Avro(reader), Self::Avro(writer)) => avro::compare(reader, writer, check, budget),
+            (Self::Json(reader), Self::Json(writer)) => json::compare(reader, writer, check, budget),
+            (Self::Protobuf(reader), Self::Protobuf(writer)) => {
+                protobuf::compare(reader, writer, check, budget)
+            }
+            _ => vec![OTHER_TYPE.to_owned()],
+        };
+        faults.truncate(FAULTS_MAX);
+        if budget.is_spent() {
+            faults.push(
+                "The schemas are too complex to compare; simplify them, or set the compatibility to NONE"
+                    .to_owned(),
+            );
+        }
+        faults
+    }
+}

@@ -1,0 +1,50 @@
+//! Bounds on what a request, a schema or a record may cost.
+
+/// The body of a request. A schema must also fit into one record of the topic.
+pub(crate) const REQUEST_BYTES_MAX: usize = 8 << 20;
+/// An answer of another registry.
+pub(crate) const RESPONSE_BYTES_MAX: usize = 64 << 20;
+/// Nesting of Protobuf declarations, of Avro types, and of references.
+pub(crate) const NESTING_MAX: usize = 100;
+/// Recursion while two schemas are compared, or a value is matched with its schema.
+pub(crate) const RECURSION_MAX: usize = 250;
+/// Steps of one such walk. Nested unions could otherwise take exponential time.
+const STEPS_MAX: usize = 2_000_000;
+/// Incompatibilities that one check reports.
+pub(crate) const FAULTS_MAX: usize = 100;
+/// Characters of the old schema that a refusal quotes.
+pub(crate) const QUOTED_CHARS_MAX: usize = 10 * 1024;
+/// Schemas that one schema refers to, directly or not.
+pub(crate) const IMPORTS_MAX: usize = 1000;
+/// Schemas that a deserializer keeps.
+pub(crate) const CACHED_SCHEMAS_MAX: usize = 1000;
+/// Requests that are evaluated at the same time.
+pub(crate) const EVALUATIONS_MAX: usize = 8;
+
+/// Counts the steps and the depth of a recursive walk.
+#[derive(Default)]
+pub(crate) struct Budget {
+    steps: usize,
+    depth: usize,
+    is_spent: bool,
+}
+
+impl Budget {
+    /// Takes a step down. Returns false, now and from now on, if that exceeds a bound.
+    pub(crate) fn enter(&mut self) -> bool {
+        self.is_spent |= self.steps >= STEPS_MAX || self.depth >= RECURSION_MAX;
+        if !self.is_spent {
+            self.steps += 1;
+            self.depth += 1;
+        }
+        !self.is_spent
+    }
+
+    pub(crate) fn leave(&mut self) {
+        self.depth -= 1;
+    }
+
+    pub(crate) fn is_spent(&self) -> bool {
+        self.is_spent
+    }
+}

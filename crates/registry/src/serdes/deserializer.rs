@@ -1,0 +1,117 @@
+//! Reads values with the schema that each names. A schema is fetched when it is first met.
+
+use std::collections::HashMap;
+
+use klamm_client::Record;
+use prost_reflect::prost::Message;
+use prost_reflect::{DynamicMessage, FileDescriptor, MessageDescriptor, SerializeOptions};
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use super::{Codec, KEY_HEADER, VALUE_HEADER};
+use crate::formats::avro::BytesAs;
+use crate::limits::CACHED_SCHEMAS_MAX;
+use crate::wire::take_indexes;
+use crate::{Client, Error, SchemaId};
+
+/// Reads values of any schema in a registry.
+pub struct Deserializer {
+    client: Client,
+    codecs: HashMap<SchemaId, Codec<FileDescriptor>>,
+}
+
+/// The key or value of a record.
+#[derive(Debug, Clone, Copy)]
+pub struct Payload<'a> {
+    /// Its bytes.
+    pub bytes: &'a [u8],
+    /// The header that names its schema. Without one the bytes begin with the schema's id.
+    pub header: Option<&'a [u8]>,
+}
+
+impl<'a> Payload<'a> {
+    /// Returns a payload that begins with its schema's id.
+    pub fn new(bytes: &'a [u8]) -> Self {
+        Self { bytes, header: None }
+    }
+
+    /// Returns a record's key; `None` if it has none.
+    pub fn key_of(record: &Record<'a>) -> Option<Self> {
+        Some(Self { bytes: record.key?, header: header(record, KEY_HEADER) })
+    }
+
+    /// Returns a record's value; `None` for a tombstone.
+    pub fn value_of(record: &Record<'a>) -> Option<Self> {
+        Some(Self { bytes: record.value?, header: header(record, VALUE_HEADER) })
+    }
+
+    /// Decodes a type that prost generated. That needs no registry, and the schema's id is skipped.
+    pub fn to_message<M: Message + Default>(mut self) -> Result<M, Error> {
+        let id = SchemaId::take(self.prefix()).ok_or(Error::NoSchemaId)?;
+        take_indexes(self.prefix()).ok_or(Error::NoSchemaId)?;
+        M::decode(self.bytes).map_err(|error| Error::Value(id, error.to_string()))
+    }
+
+    fn prefix(&mut self) -> &mut &'a [u8] {
+        self.header.as_mut().unwrap_or(&mut self.bytes)
+    }
+}
+
+impl Deserializer {
+    /// Returns a deserializer that knows no schema yet.
+    pub fn new(client: Client) -> Self {
+        Self { client, codecs: HashMap::new() }
+    }
+
+    /// Decodes a value with its writer's schema into a serde type. Give fields that older schemas lack `#[serde(default)]`.
+    pub async fn deserialize<T: DeserializeOwned>(&mut self, payload: Payload<'_>) -> Result<T, Error> {
+        let (id, value) = self.decode(payload, BytesAs::Numbers).await?;
+        T::deserialize(value).map_err(|error| Error::Value(id, error.to_string()))
+    }
+
+    /// Decodes a value for people to read: Avro's bytes become a string.
+    pub async fn to_json(&mut self, payload: Payload<'_>) -> Result<Value, Error> {
+        Ok(self.decode(payload, BytesAs::Text).await?.1)
+    }
+
+    async fn decode(
+        &mut self,
+        mut payload: Payload<'_>,
+        bytes_as: BytesAs,
+    ) -> Result<(SchemaId, Value), Error> {
+        let id = SchemaId::take(payload.prefix()).ok_or(Error::NoSchemaId)?;
+        if !self.codecs.contains_key(&id) {
+            let codec = Codec::load(&self.client, "", &self.client.schema(id).await?).await?;
+            if self.codecs.len() >= CACHED_SCHEMAS_MAX {
+                self.codecs.clear();
+            }
+            self.codecs.insert(id, codec);
+        }
+        let value = match &self.codecs[&id] {
+            Codec::Avro(avro) => avro.decode(payload.bytes, bytes_as),
+            Codec::Json(_) => serde_json::from_slice(payload.bytes).map_err(|error| error.to_string()),
+            Codec::Protobuf(file) => decode_protobuf(file, payload),
+        };
+        Ok((id, value.map_err(|problem| Error::Value(id, problem))?))
+    }
+}
+
+fn decode_protobuf(file: &FileDescriptor, mut payload: Payload<'_>) -> Result<Value, String> {
+    let of = take_message(file, payload.prefix()).ok_or("its message indexes name no message")?;
+    let message = DynamicMessage::decode(of, payload.bytes).map_err(|error| error.to_string())?;
+    let form = SerializeOptions::new()
+        .use_proto_field_name(true)
+        .stringify_64_bit_integers(false)
+        .skip_default_fields(false);
+    message.serialize_with_options(serde_json::value::Serializer, &form).map_err(|error| error.to_string())
+}
+
+fn take_message(file: &FileDescriptor, input: &mut &[u8]) -> Option<MessageDescriptor> {
+    let mut indexes = take_indexes(input)?.into_iter();
+    let outermost = file.messages().nth(indexes.next()?)?;
+    indexes.try_fold(outermost, |outer, index| outer.child_messages().nth(index))
+}
+
+fn header<'a>(record: &Record<'a>, name: &str) -> Option<&'a [u8]> {
+    record.headers.filter(|header| header.key_str() == name).last()?.value
+}

@@ -1,0 +1,58 @@
+//! Serves HTTP: turns each request into a [`Request`] for the node, and its [`Response`] back.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::handler::HandlerWithoutStateExt;
+use axum::http::header::{ACCEPT, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
+use axum::http::{HeaderValue, StatusCode};
+use tokio::net::TcpListener;
+
+use super::ServerError;
+use super::node::Node;
+use crate::api::Refusal;
+use crate::limits::REQUEST_BYTES_MAX;
+use crate::{Request, Response};
+
+const BODY_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Open connections outlive this task, so they hold the node weakly.
+pub(super) async fn serve(listener: TcpListener, node: Weak<Node>) -> ServerError {
+    let handler =
+        move |request| async move { encode(answer(node, request).await.unwrap_or_else(Response::from)) };
+    // It retries after errors of `accept`, and never returns.
+    let _ = axum::serve(listener, handler.into_make_service()).await;
+    ServerError::Stopped
+}
+
+async fn answer(node: Weak<Node>, request: axum::extract::Request) -> Result<Response, Refusal> {
+    let (head, body) = request.into_parts();
+    let body = match tokio::time::timeout(BODY_TIMEOUT, axum::body::to_bytes(body, REQUEST_BYTES_MAX)).await {
+        Ok(Ok(body)) => body.into(),
+        Ok(Err(_)) => return Err(Refusal::http(StatusCode::PAYLOAD_TOO_LARGE)),
+        Err(_) => return Err(Refusal::http(StatusCode::REQUEST_TIMEOUT)),
+    };
+    let header = |name| Some(String::from_utf8_lossy(head.headers.get(name)?.as_bytes()).into_owned());
+    let target = head.uri.path_and_query().map(ToString::to_string).unwrap_or_default();
+    let request = Request {
+        method: head.method.to_string(),
+        target,
+        content_type: header(CONTENT_TYPE),
+        accept: header(ACCEPT),
+        body,
+    };
+    let node = node.upgrade().ok_or_else(|| Refusal::http(StatusCode::SERVICE_UNAVAILABLE))?;
+    node.answer(&Arc::new(request), head.headers.contains_key("X-Forward")).await
+}
+
+fn encode(response: Response) -> axum::response::Response {
+    let mut encoded = axum::response::Response::new(Body::from(response.body));
+    *encoded.status_mut() =
+        StatusCode::from_u16(response.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    encoded.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    if let Some(content_type) = response.content_type {
+        encoded.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+    }
+    encoded
+}

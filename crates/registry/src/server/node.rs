@@ -1,0 +1,198 @@
+//! Carries a request out: reads from the node's state, changes through the leader.
+//!
+//! A change is acknowledged only if it was decided on the whole topic. The leader catches up, decides, appends, reads its records
+//! back, and checks that no other writer's came between.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::Value;
+use tokio::sync::{Mutex, Semaphore, watch};
+use tokio::time::{Instant, timeout};
+
+use super::topic::Topic;
+use crate::api::{MEDIA_TYPE, Refusal};
+use crate::client::{causes, read_body};
+use crate::limits::EVALUATIONS_MAX;
+use crate::{Record, Registry, Request, Response};
+
+/// Longer than the default session, so that a change outlasts the crash of a leader.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(15);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(15);
+const REPAIR_INTERVAL: Duration = Duration::from_secs(1);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[derive(Clone)]
+pub(super) enum Leader {
+    /// With the reason.
+    Unknown(String),
+    This {
+        lease_end: Instant,
+    },
+    Other {
+        url: String,
+    },
+}
+
+pub(super) struct Node {
+    topic: Topic,
+    leader: watch::Sender<Leader>,
+    /// Held during a change. False if a record may still be on its way: after an election, and after a write that did not finish.
+    is_settled: Mutex<bool>,
+    evaluations: Arc<Semaphore>,
+    http: reqwest::Client,
+}
+
+impl Node {
+    pub(super) fn new(topic: Topic) -> reqwest::Result<Self> {
+        let http = klamm_net::http::client_builder().no_proxy().redirect(reqwest::redirect::Policy::none());
+        Ok(Self {
+            topic,
+            leader: watch::Sender::new(Leader::Unknown("the first election has not ended".to_owned())),
+            is_settled: Mutex::new(false),
+            evaluations: Arc::new(Semaphore::new(EVALUATIONS_MAX)),
+            http: http.timeout(ELECTION_TIMEOUT + WRITE_TIMEOUT).build()?,
+        })
+    }
+
+    pub(super) fn follow(&self, leader: Leader) {
+        self.leader.send_replace(leader);
+    }
+
+    /// Stops taking changes, and waits for the one in progress.
+    pub(super) async fn step_down(&self, reason: String) {
+        self.follow(Leader::Unknown(reason));
+        *self.is_settled.lock().await = false;
+    }
+
+    pub(super) async fn answer(
+        &self,
+        request: &Arc<Request>,
+        is_forwarded: bool,
+    ) -> Result<Response, Refusal> {
+        let response = self.evaluate(self.topic.snapshot().registry, request).await?;
+        if !request.is_change() {
+            // A consumer may ask for an id that another node has only just given out.
+            if response.status == 404
+                && matches!(timeout(CATCH_UP_TIMEOUT, self.topic.catch_up()).await, Ok(Ok(())))
+            {
+                return self.evaluate(self.topic.snapshot().registry, request).await;
+            }
+            return Ok(response);
+        }
+        // Producers register their schema at every start. That works without a leader.
+        if response.status == 200 && response.records.is_empty() {
+            return Ok(response);
+        }
+        match self.elected().await {
+            Leader::This { .. } => {
+                let late = Refusal::new(
+                    50002,
+                    "The operation timed out, and may still take effect; check the brokers",
+                );
+                timeout(WRITE_TIMEOUT, self.change(request)).await.unwrap_or(Err(late))
+            }
+            Leader::Other { url } if !is_forwarded => self.forward(&url, request).await.map_err(|cause| {
+                Refusal::new(
+                    50003,
+                    format!("Error while forwarding the request to the leader {url}: {cause}"),
+                )
+            }),
+            Leader::Other { .. } => Err(no_leader("it has just changed; try again")),
+            Leader::Unknown(reason) => Err(no_leader(&reason)),
+        }
+    }
+
+    async fn elected(&self) -> Leader {
+        let mut leader = self.leader.subscribe();
+        let _ =
+            timeout(ELECTION_TIMEOUT, leader.wait_for(|leader| !matches!(leader, Leader::Unknown(_)))).await;
+        self.leader.borrow().clone()
+    }
+
+    /// Parsing and comparing large schemas takes a while, and must not delay heartbeats.
+    async fn evaluate(&self, registry: Registry, request: &Arc<Request>) -> Result<Response, Refusal> {
+        let (permit, request) = (self.evaluations.clone().acquire_owned().await, request.clone());
+        let evaluation = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            registry.handle(&request)
+        });
+        evaluation.await.map_err(|_| Refusal::new(500, "Internal Server Error"))
+    }
+
+    async fn change(&self, request: &Arc<Request>) -> Result<Response, Refusal> {
+        let mut is_settled = self.is_settled.lock().await;
+        if !std::mem::take(&mut *is_settled) {
+            self.topic.append(&[Record::noop()]).await?;
+        }
+        let before = self.topic.snapshot();
+        let response = self.evaluate(before.registry, request).await?;
+        if !self.leads() {
+            return Err(no_leader("this node has just lost the lead; try again"));
+        }
+        self.topic.append(&response.records).await?;
+        if self.topic.snapshot().changes != before.changes + response.records.len() {
+            let advice = "try again, and check that all nodes have the same schema.registry.group.id";
+            return Err(Refusal::new(
+                50001,
+                format!("Another node wrote to the topic at the same time; {advice}"),
+            ));
+        }
+        *is_settled = true;
+        Ok(response)
+    }
+
+    fn leads(&self) -> bool {
+        matches!(*self.leader.borrow(), Leader::This { lease_end } if Instant::now() < lease_end)
+    }
+
+    /// Undoes the records that a deposed leader wrote too late. Never returns.
+    pub(super) async fn keep_repairing(self: Arc<Self>) -> super::ServerError {
+        let since_ms = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as i64;
+        loop {
+            tokio::time::sleep(REPAIR_INTERVAL).await;
+            let mut is_settled = self.is_settled.lock().await;
+            let repairs = self.topic.snapshot().registry.store.repairs(since_ms);
+            if self.leads() && !repairs.is_empty() {
+                // An unsettled leader first catches up, and repairs in the next round.
+                let records = if *is_settled { repairs } else { vec![Record::noop()] };
+                *is_settled = matches!(timeout(WRITE_TIMEOUT, self.topic.append(&records)).await, Ok(Ok(())));
+            }
+        }
+    }
+
+    async fn forward(&self, leader: &str, request: &Request) -> Result<Response, String> {
+        let method = request.method.parse().map_err(|_| "the method is unknown")?;
+        // A URL would lose the dot, the name of the default context, as a step of a relative path.
+        let target = request.target.replacen("/contexts/./", "/contexts/:.:/", 1);
+        let url = url::Url::parse(&format!("{leader}{target}")).map_err(|error| error.to_string())?;
+        let steps = |path: &str| path.split('?').next().map(|path| path.split_terminator('/').count());
+        if steps(url.path()) != steps(&target) {
+            return Err("the path has a part that a URL cannot carry; send it to the leader".to_owned());
+        }
+        let forwarded = self.http.request(method, url).header("X-Forward", "true").body(request.body.clone());
+        let forwarded =
+            forwarded.header("Content-Type", request.content_type.as_deref().unwrap_or(MEDIA_TYPE));
+        let answer = forwarded.send().await.map_err(|error| causes(&error))?;
+        let (status, body) = (answer.status().as_u16(), read_body(answer).await?);
+        let json: Value = serde_json::from_str(&body).unwrap_or_default();
+        if let (Some(code), Some(message)) = (json["error_code"].as_u64(), json["message"].as_str()) {
+            return Ok(Response {
+                status,
+                ..Refusal::new(code as u32, format!("{message}; error code: {code}")).into()
+            });
+        }
+        // The client's next read of this node sees its change, unless the brokers are too slow to say.
+        let _ = timeout(CATCH_UP_TIMEOUT, self.topic.catch_up()).await;
+        Ok(Response {
+            status,
+            content_type: (!body.is_empty()).then_some(MEDIA_TYPE),
+            body,
+            records: Vec::new(),
+        })
+    }
+}
+
+fn no_leader(reason: &str) -> Refusal {
+    Refusal::new(50004, format!("Leader not known: {reason}"))
+}

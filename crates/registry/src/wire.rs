@@ -1,0 +1,68 @@
+//! How a record names its schema: byte 0 and an id, or byte 1 and a guid, in front of the message or in a header.
+//!
+//! For Protobuf the indexes of the message in its file follow.
+
+use std::fmt;
+
+use crate::limits::NESTING_MAX;
+use crate::schema::Guid;
+
+/// The name that a record has for its schema.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum SchemaId {
+    /// The number that one context of one registry gave it.
+    Id(i32),
+    /// The hash of its content.
+    Guid(Guid),
+}
+
+impl SchemaId {
+    pub(crate) fn to_bytes(self) -> Vec<u8> {
+        match self {
+            Self::Id(id) => [&[0], &id.to_be_bytes()[..]].concat(),
+            Self::Guid(guid) => [&[1], &guid.0[..]].concat(),
+        }
+    }
+
+    pub(crate) fn take(input: &mut &[u8]) -> Option<Self> {
+        match input.split_off_first()? {
+            0 => Some(Self::Id(i32::from_be_bytes(input.split_off(..4)?.try_into().ok()?))),
+            1 => Some(Self::Guid(Guid(input.split_off(..16)?.try_into().ok()?))),
+            _ => None,
+        }
+    }
+}
+
+impl fmt::Display for SchemaId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Id(id) => id.fmt(f),
+            Self::Guid(guid) => guid.fmt(f),
+        }
+    }
+}
+
+/// The first message of a file is written as an empty list.
+pub(crate) fn put_indexes(out: &mut Vec<u8>, indexes: &[i32]) {
+    let indexes = if indexes == [0] { &[] } else { indexes };
+    put_zigzag(out, indexes.len() as i64);
+    indexes.iter().for_each(|index| put_zigzag(out, (*index).into()));
+}
+
+pub(crate) fn take_indexes(input: &mut &[u8]) -> Option<Vec<usize>> {
+    let mut next = || usize::try_from(take_zigzag(input)?).ok();
+    match next()? {
+        0 => Some(vec![0]),
+        count @ ..=NESTING_MAX => (0..count).map(|_| next()).collect(),
+        _ => None,
+    }
+}
+
+pub(crate) fn put_zigzag(out: &mut Vec<u8>, number: i64) {
+    prost_reflect::prost::encoding::encode_varint(((number << 1) ^ (number >> 63)) as u64, out);
+}
+
+pub(crate) fn take_zigzag(input: &mut &[u8]) -> Option<i64> {
+    let folded = prost_reflect::prost::encoding::decode_varint(input).ok()?;
+    Some((folded >> 1) as i64 ^ -((folded & 1) as i64))
+}
