@@ -27,6 +27,7 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ("connect", &["client", "net"]),
     ("connectors", &["connect", "client", "net"]),
     ("registry", &["client", "net"]),
+    ("embedded", &["broker", "client", "log", "net"]),
     ("console", &["client"]),
     ("mirror", &["connect", "client"]),
     (

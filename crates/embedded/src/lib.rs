@@ -1,0 +1,148 @@
+//! A Kafka broker, or a cluster of them, inside a Rust test.
+//!
+//! ```
+//! let broker = klamm_embedded::Broker::start();
+//! assert!(broker.bootstrap_servers().starts_with("127.0.0.1:"));
+//! ```
+//!
+//! It is the real broker on threads of its own, with a temporary folder and a free port, so it works with any client and any
+//! runtime. Dropping the value ends the threads and removes the folder.
+
+mod node;
+
+use klamm_broker::environment::{Random, SystemRandom};
+use klamm_protocol::Uuid;
+use tempfile::TempDir;
+
+use self::node::{Node, Port};
+
+/// One broker, which is its own controller.
+pub struct Broker(Cluster);
+
+/// Nodes with the ids 1, 2, and so on. Each is a broker and a controller.
+pub struct Cluster {
+    /// Before the folder, so that they stop before it is removed.
+    nodes: Vec<Node>,
+    bootstrap_servers: String,
+    _folder: TempDir,
+}
+
+/// Why a node did not start or stop.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// A setting is unknown or wrong.
+    #[error("{0}")]
+    Settings(String),
+    /// The system gave no folder, port or thread.
+    #[error("no temporary folder, port or thread for the broker: {0}")]
+    System(#[from] std::io::Error),
+    /// A node failed.
+    #[error("node {id}: {problem}")]
+    Node {
+        /// The node's id.
+        id: i32,
+        /// The broker's own words.
+        problem: String,
+    },
+}
+
+impl Broker {
+    /// Starts a broker; it accepts clients on return.
+    ///
+    /// # Panics
+    /// If it cannot start. [`Broker::start_with`] returns the error instead.
+    pub fn start() -> Self {
+        Self::start_with(&[]).unwrap_or_else(|error| panic!("the broker did not start: {error}"))
+    }
+
+    /// Starts a broker with these of Kafka's settings.
+    pub fn start_with(settings: &[(&str, &str)]) -> Result<Self, Error> {
+        Cluster::start_with(1, settings).map(Self)
+    }
+
+    /// Returns the value for a client's `bootstrap.servers`.
+    pub fn bootstrap_servers(&self) -> &str {
+        self.0.bootstrap_servers()
+    }
+
+    /// Returns the port for clients, on 127.0.0.1.
+    pub fn port(&self) -> u16 {
+        self.0.nodes[0].client_port.number
+    }
+
+    /// Stops the broker and starts it again, with its data and its port.
+    pub fn restart(&mut self) -> Result<(), Error> {
+        self.0.stop_node(1)?;
+        self.0.start_nodes()
+    }
+}
+
+impl Cluster {
+    /// Starts three nodes. Topics get three replicas, two of which must be in sync.
+    ///
+    /// # Panics
+    /// If it cannot start. [`Cluster::start_with`] returns the error instead.
+    pub fn start() -> Self {
+        Self::start_with(3, &[]).unwrap_or_else(|error| panic!("the cluster did not start: {error}"))
+    }
+
+    /// Starts `count` nodes, each with these of Kafka's settings.
+    pub fn start_with(count: usize, settings: &[(&str, &str)]) -> Result<Self, Error> {
+        if count == 0 {
+            return Err(Error::Settings("a cluster needs at least one node".to_owned()));
+        }
+        let folder = tempfile::Builder::new().prefix("klamm-").tempdir()?;
+        let ports = (0..count).map(|_| Port::reserve()).collect::<Result<Vec<_>, _>>()?;
+        let voters: Vec<_> = (1..).zip(&ports).map(|(id, port)| format!("{id}@{port}")).collect();
+        let mut all = defaults(count);
+        all.push(format!("controller.quorum.voters={}", voters.join(",")));
+        all.extend(settings.iter().map(|(name, value)| format!("{name}={value}")));
+        let cluster_id = Uuid::from_u128(SystemRandom.next_u128()).to_string();
+        let nodes = (1..).zip(ports).map(|(id, port)| Node::new(id, &cluster_id, port, folder.path(), &all));
+        let nodes = nodes.collect::<Result<Vec<_>, _>>()?;
+        let servers: Vec<_> = nodes.iter().map(|node| node.client_port.to_string()).collect();
+        let mut cluster = Self { nodes, bootstrap_servers: servers.join(","), _folder: folder };
+        cluster.start_nodes()?;
+        Ok(cluster)
+    }
+
+    /// Returns the value for a client's `bootstrap.servers`.
+    pub fn bootstrap_servers(&self) -> &str {
+        &self.bootstrap_servers
+    }
+
+    /// Stops a node in order: it hands its partitions over first. Its data and its port are kept.
+    pub fn stop_node(&mut self, id: i32) -> Result<(), Error> {
+        let node = self.nodes.iter_mut().find(|node| node.id == id);
+        node.ok_or(Error::Node { id, problem: "the cluster has no such node".to_owned() })?.stop()
+    }
+
+    /// Starts all stopped nodes, and waits until every node sees every other.
+    pub fn start_nodes(&mut self) -> Result<(), Error> {
+        // All are launched before any is waited for, since none gets ready without a majority.
+        self.nodes.iter_mut().try_for_each(Node::launch)?;
+        let count = self.nodes.len();
+        self.nodes.iter_mut().try_for_each(|node| node.wait_for_brokers(count))
+    }
+}
+
+/// Small internal topics and short waits suit a test.
+fn defaults(count: usize) -> Vec<String> {
+    let (replicas, min_isr) = (count.min(3), if count < 3 { 1 } else { 2 });
+    let mut settings = vec![
+        format!("default.replication.factor={replicas}"),
+        format!("min.insync.replicas={min_isr}"),
+        format!("transaction.state.log.min.isr={min_isr}"),
+        format!("share.coordinator.state.topic.min.isr={min_isr}"),
+        "group.initial.rebalance.delay.ms=0".to_owned(),
+        "controller.quorum.election.timeout.ms=200".to_owned(),
+        "klamm.worker.threads=1".to_owned(),
+    ];
+    for topic in ["offsets.topic", "transaction.state.log", "share.coordinator.state.topic"] {
+        settings.extend([
+            format!("{topic}.num.partitions={replicas}"),
+            format!("{topic}.replication.factor={replicas}"),
+        ]);
+    }
+    settings
+}
