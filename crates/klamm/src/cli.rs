@@ -17,6 +17,7 @@ use crate::produce::Produce;
 use crate::quorum::QuorumCommand;
 use crate::quota::QuotaCommand;
 use crate::random_uuid::RandomUuid;
+use crate::registry::Registry;
 use crate::settings::Settings;
 use crate::start::Start;
 use crate::streams::StreamsCommand;
@@ -84,6 +85,7 @@ pub(crate) enum Command {
     Partition(PartitionCommand),
     #[command(subcommand)]
     Broker(BrokerCommand),
+    Registry(Registry),
     #[command(subcommand)]
     Log(LogCommand),
     #[command(subcommand)]

@@ -33,6 +33,7 @@ mod progress_line;
 mod quorum;
 mod quota;
 mod random_uuid;
+mod registry;
 mod settings;
 mod signals;
 mod start;
@@ -93,6 +94,7 @@ fn run(command: &Command, verbose: u8) -> Result<(), Failure> {
         Command::Quorum(command) => block_on(noting_delay(command.run())),
         Command::Partition(command) => block_on(command.run()),
         Command::Broker(command) => block_on(command.run()),
+        Command::Registry(command) => block_on(command.run()),
         Command::Log(command) => command.run(),
         Command::Cert(command) => command.run(),
         Command::Settings(command) => command.run(),

@@ -11,6 +11,7 @@ use klamm_broker::environment::{Environment, Place};
 use klamm_config::load::{LoadError, Loaded, Options, load};
 
 use crate::failure::Failure;
+use crate::registry::InBroker;
 use crate::{environment, signals};
 
 const EXAMPLES: &str = "\
@@ -98,6 +99,7 @@ async fn serve(
     began: Instant,
     stop: impl Future<Output = ()>,
 ) -> Result<(), Failure> {
+    let registry = InBroker::configured(&loaded)?;
     let mut stop = Box::pin(stop);
     let started = tokio::select! {
         started = klamm_broker::start(loaded, environment) => started,
@@ -105,10 +107,14 @@ async fn serve(
     };
     let mut server = started.map_err(|error| Failure::new(error.to_string()))?;
     tell_ready(&server, began);
+    let registry = registry.map(|registry| registry.start(server.addresses()));
     let failed = tokio::select! {
         reason = server.failed() => Some(reason),
         _ = &mut stop => None,
     };
+    if let Some(registry) = registry {
+        registry.stop().await;
+    }
     let stopped = server.stop().await.map_err(|error| Failure::new(error.to_string()));
     match failed {
         Some(reason) => Err(Failure::new(reason)),

@@ -8,6 +8,7 @@ mod printer;
 mod progress;
 mod reader;
 mod record;
+mod schema;
 mod share_reader;
 
 use std::time::Duration;
@@ -64,6 +65,9 @@ pub(crate) struct Consume {
 
     #[command(flatten)]
     output: OutputArgs,
+
+    #[command(flatten)]
+    schema: schema::SchemaArgs,
 
     #[command(flatten)]
     connection: Connection,
@@ -182,7 +186,7 @@ impl Consume {
         };
         begun.map_err(|error| Failure::new(error.to_string()))?;
         let is_member = self.range.group.is_some();
-        let printer = Printer::new(style, Output::stdout(), self.range.max_count);
+        let printer = Printer::new(style, self.schema.decoding()?, Output::stdout(), self.range.max_count);
         Reader { consumer, printer, progress, is_member, timeout: self.range.timeout() }.read().await
     }
 }
@@ -195,7 +199,7 @@ impl Consume {
         let config = self.connection.consumer_config(&[("group.id", group.to_owned())])?;
         let consumer = ShareConsumer::new(config).map_err(|error| Failure::new(error.to_string()))?;
         consumer.subscribe(&topics);
-        let printer = Printer::new(style, Output::stdout(), self.range.max_count);
+        let printer = Printer::new(style, self.schema.decoding()?, Output::stdout(), self.range.max_count);
         share_reader::read(consumer, printer, self.range.timeout()).await
     }
 }

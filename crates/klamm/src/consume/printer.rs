@@ -8,8 +8,9 @@ use klamm_records::TimestampType;
 use crate::consume::format::Format;
 use crate::consume::json;
 use crate::consume::record::{Consumed, TimestampSource};
+use crate::consume::schema::Decoding;
 use crate::count::counted;
-use crate::failure::Failure;
+use crate::failure::{Context, Failure};
 use crate::output::Output;
 use crate::progress_line::ProgressLine;
 
@@ -23,6 +24,7 @@ pub(crate) enum Style {
 /// Standard output, and how many records it still takes.
 pub(crate) struct Printer {
     style: Style,
+    decoding: Option<Decoding>,
     output: Output,
     left: Option<u64>,
     /// A batch at a time is formatted here.
@@ -32,14 +34,19 @@ pub(crate) struct Printer {
 }
 
 impl Printer {
-    pub(crate) fn new(style: Style, output: Output, max_count: Option<u64>) -> Self {
+    pub(crate) fn new(
+        style: Style,
+        decoding: Option<Decoding>,
+        output: Output,
+        max_count: Option<u64>,
+    ) -> Self {
         let is_terminal = io::stdout().is_terminal();
         let progress = ProgressLine::new(!is_terminal);
         let style = match style {
             Style::Text(format) if is_terminal => Style::Text(format.printable()),
             style => style,
         };
-        Self { style, output, left: max_count, buffer: Vec::new(), printed: 0, progress }
+        Self { style, decoding, output, left: max_count, buffer: Vec::new(), printed: 0, progress }
     }
 
     pub(crate) fn wants_more(&self) -> bool {
@@ -47,15 +54,16 @@ impl Printer {
     }
 
     /// Writes the records before offset `end`, as far as they are wanted. Returns the offset to go on at.
-    pub(crate) fn print(&mut self, records: &Records, end: Option<i64>) -> Result<i64, Failure> {
+    pub(crate) async fn print(&mut self, records: &Records, end: Option<i64>) -> Result<i64, Failure> {
         self.buffer.clear();
-        let printed_to = self.format_all(records, end)?;
+        // The records before one that cannot be read are still printed.
+        let printed_to = self.format_all(records, end).await;
         self.output.bytes(&self.buffer)?;
         self.progress.show(|| format!("{} read", counted(self.printed, "record")));
-        Ok(printed_to)
+        printed_to
     }
 
-    fn format_all(&mut self, records: &Records, end: Option<i64>) -> Result<i64, Failure> {
+    async fn format_all(&mut self, records: &Records, end: Option<i64>) -> Result<i64, Failure> {
         let source = match records.header().attributes.timestamp_type() {
             TimestampType::CreateTime => TimestampSource::Create,
             TimestampType::LogAppendTime => TimestampSource::LogAppend,
@@ -67,7 +75,18 @@ impl Printer {
             }
             self.printed += 1;
             self.left = self.left.map(|left| left - 1);
-            self.format(&consumed(records.partition(), source, &record));
+            let raw = consumed(records.partition(), source, &record);
+            let Some(decoding) = &mut self.decoding else {
+                self.format(&raw);
+                continue;
+            };
+            let place = || format!("{}, offset {}", records.partition(), record.offset);
+            let [key, value] = decoding.decode(&record).await.context(place)?;
+            self.format(&Consumed {
+                key: key.as_deref().or(raw.key),
+                value: value.as_deref().or(raw.value),
+                ..raw
+            });
         }
         Ok(records.next_offset())
     }

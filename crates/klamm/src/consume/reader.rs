@@ -60,7 +60,7 @@ impl Reader {
             };
             waiting.clear();
             quiet_since = Instant::now();
-            self.take(event)?;
+            self.take(event).await?;
             tokio::select! {
                 biased;
                 stopped = &mut stop => return stopped.context(|| "cannot wait for signals".to_owned()),
@@ -86,9 +86,9 @@ impl Reader {
         }
     }
 
-    fn take(&mut self, event: Result<Event, ConsumeError>) -> Result<(), Failure> {
+    async fn take(&mut self, event: Result<Event, ConsumeError>) -> Result<(), Failure> {
         match event {
-            Ok(Event::Records(records)) => self.print(&records),
+            Ok(Event::Records(records)) => self.print(&records).await,
             Ok(Event::EndOfPartition { partition, offset }) => {
                 if let Some(progress) = &mut self.progress {
                     progress.reached(&partition, offset);
@@ -111,10 +111,10 @@ impl Reader {
         }
     }
 
-    fn print(&mut self, records: &Records) -> Result<(), Failure> {
+    async fn print(&mut self, records: &Records) -> Result<(), Failure> {
         let partition = records.partition();
         let end = self.progress.as_ref().and_then(|progress| progress.end(partition));
-        let printed_to = self.printer.print(records, end)?;
+        let printed_to = self.printer.print(records, end).await?;
         if let Some(progress) = &mut self.progress {
             progress.reached(partition, printed_to);
         }

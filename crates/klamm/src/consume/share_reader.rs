@@ -39,7 +39,7 @@ async fn read_until_done(
             () = idle(quiet_since, timeout) => return Ok(()),
         };
         match records {
-            Ok(records) => print(consumer, printer, &records)?,
+            Ok(records) => print(consumer, printer, &records).await?,
             // Its time was over, or its partition has moved: it is delivered again.
             Err(error @ ConsumeError::Partition { .. }) => tracing::warn!("{error}"),
             Err(error) => return Err(failure(error)),
@@ -50,9 +50,13 @@ async fn read_until_done(
 }
 
 /// What is not printed any more goes back to the group.
-fn print(consumer: &mut ShareConsumer, printer: &mut Printer, records: &ShareRecords) -> Result<(), Failure> {
+async fn print(
+    consumer: &mut ShareConsumer,
+    printer: &mut Printer,
+    records: &ShareRecords,
+) -> Result<(), Failure> {
     for batch in records.batches() {
-        let printed_to = printer.print(batch, None)?;
+        let printed_to = printer.print(batch, None).await?;
         for record in batch.iter().flatten().filter(|record| record.offset >= printed_to) {
             consumer.acknowledge(record.offset, Acknowledgement::Release);
         }

@@ -5,6 +5,7 @@ mod destination;
 mod input;
 pub(crate) mod json;
 pub(crate) mod record;
+mod schema;
 mod source;
 mod text;
 
@@ -36,6 +37,7 @@ Examples:
   printf 'trace=1,lang=en|alice:hello\\n' |
       klamm produce greetings --headers-separator '|' --key-separator :
   echo | klamm produce users --key 42 --null-marker ''  # a tombstone
+  echo '{\"id\": 1}' | klamm produce orders --schema order.avsc
   klamm produce pictures --whole-files a.png b.png
   klamm produce orders --transactional orders.txt  # all of it, or nothing
   klamm consume orders --from-beginning --until-end --json |
@@ -64,6 +66,9 @@ pub(crate) struct Produce {
 
     #[command(flatten)]
     delivery: DeliveryArgs,
+
+    #[command(flatten)]
+    schema: schema::SchemaArgs,
 
     #[command(flatten)]
     connection: Connection,
@@ -151,12 +156,14 @@ impl Produce {
         let producer = Producer::new(config).map_err(|error| Failure::new(error.to_string()))?;
         let admin = producer.admin();
         let exists = noting_delay(destination::check(&admin, &self.topic, self.delivery.create)).await?;
+        let encoding = self.schema.encoding(&self.topic).await?;
         let is_transactional = self.delivery.transactional;
         if is_transactional {
             producer.init_transactions().await.map_err(not_ended)?;
             producer.begin_transaction().map_err(not_ended)?;
         }
-        let chunks = source::start(self.files.clone(), self.input.format(), self.record.defaults())?;
+        let chunks =
+            source::start(self.files.clone(), self.input.format(), self.record.defaults(), encoding)?;
         let output = self.delivery.print_offsets.then(Output::stdout);
         let is_typed = self.files.is_empty() && io::stdin().is_terminal();
         let mut deliverer = Deliverer::new(&producer, &self.topic, output, is_typed, is_transactional);

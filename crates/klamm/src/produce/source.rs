@@ -13,6 +13,7 @@ use crate::failure::{Context, Failure};
 use crate::produce::input::{Delimiter, Pieces};
 use crate::produce::json;
 use crate::produce::record::{Defaults, NewRecord};
+use crate::produce::schema::Encoding;
 use crate::produce::text::TextFormat;
 
 /// How input becomes records.
@@ -61,10 +62,11 @@ pub(crate) fn start(
     files: Vec<PathBuf>,
     format: Format,
     defaults: Defaults,
+    encoding: Encoding,
 ) -> Result<mpsc::Receiver<Chunk>, Failure> {
     let (sender, receiver) = mpsc::channel(CHUNKS_WAITING);
     let read = move || {
-        let source = Source { sender, format, defaults };
+        let source = Source { sender, format, defaults, encoding };
         if let Err(failure) = source.read_all(&files) {
             // Where nobody listens any more there is nobody to tell.
             let _ = source.sender.blocking_send(Err(failure));
@@ -81,6 +83,7 @@ struct Source {
     sender: mpsc::Sender<Chunk>,
     format: Format,
     defaults: Defaults,
+    encoding: Encoding,
 }
 
 impl Source {
@@ -100,7 +103,8 @@ impl Source {
         let mut value = Vec::new();
         file.read_to_end(&mut value).context(|| format!("cannot read {name}"))?;
         let place = Place { source: name.into(), number: 0, unit: "" };
-        self.send(vec![(place, self.defaults.complete(of_value(value)))]);
+        let record = self.complete(of_value(value)).context(|| place.to_string())?;
+        self.send(vec![(place, record)]);
         Ok(())
     }
 
@@ -116,10 +120,9 @@ impl Source {
             if pieces.has_returns_only(&piece) {
                 return Err(Failure::new(format!("{name}: its lines end in \\r alone; -D '\\r' reads them")));
             }
-            match self.parse(piece) {
-                Ok(record) => {
-                    chunk.extend(record.map(|record| (place.clone(), self.defaults.complete(record))));
-                }
+            match self.parse(piece).and_then(|record| record.map(|record| self.complete(record)).transpose())
+            {
+                Ok(record) => chunk.extend(record.map(|record| (place.clone(), record))),
                 Err(problem) => {
                     self.send(chunk);
                     return Err(Failure::new(format!("{place}: {problem}")));
@@ -136,6 +139,10 @@ impl Source {
         Ok(())
     }
 
+    fn complete(&self, record: NewRecord) -> Result<NewRecord, String> {
+        self.encoding.encode(self.defaults.complete(record))
+    }
+
     fn delimiter(&self) -> Delimiter {
         match &self.format {
             Format::Text { delimiter, .. } | Format::Json { delimiter } => delimiter.clone(),
@@ -149,7 +156,11 @@ impl Source {
         match &self.format {
             Format::Json { .. } if is_blank => Ok(None),
             Format::Text { format, .. } if is_blank && format.needs_separators(&piece) => Ok(None),
-            Format::Text { format, .. } => format.parse(piece).map(Some).map_err(|error| error.to_string()),
+            Format::Text { format, .. } => {
+                let record = format.parse(piece).map_err(|error| error.to_string())?;
+                let lacks_json = is_blank && self.encoding.has_values() && record.value.is_some();
+                Ok((!lacks_json).then_some(record))
+            }
             Format::Json { .. } => json::parse(&piece).map(Some).map_err(|error| error.to_string()),
             Format::WholeFiles => Ok(Some(of_value(piece))),
         }
@@ -177,7 +188,7 @@ mod tests {
             std::fs::write(&path, content).unwrap();
             path
         });
-        let mut chunks = start(paths.collect(), format, Defaults::default()).unwrap();
+        let mut chunks = start(paths.collect(), format, Defaults::default(), Encoding::default()).unwrap();
         let mut records = Vec::new();
         while let Some(chunk) = chunks.blocking_recv() {
             match chunk {

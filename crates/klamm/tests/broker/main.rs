@@ -3,6 +3,7 @@
 #[path = "../binary/mod.rs"]
 mod binary;
 mod groups;
+mod registry;
 mod released;
 mod streams;
 mod transactions;

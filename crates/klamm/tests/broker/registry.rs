@@ -1,0 +1,124 @@
+//! The schema registry with a real broker: the command line, a crash of the broker, and several nodes.
+
+use std::collections::BTreeMap;
+use std::io::{BufRead, BufReader};
+use std::path::Path;
+use std::process::Stdio;
+
+use klamm_registry::{Client, Config, Error, Schema, SchemaId, SchemaType, Server};
+
+use crate::Broker;
+use crate::binary::command;
+
+/// Returns a broker with a registry inside, and the registry's URL.
+fn with_registry(data: &Path) -> (Broker, String) {
+    let mut start = command(&["start", "--listen=127.0.0.1:0", "--data", data.to_str().unwrap()]);
+    start.args(["-sklamm.registry.listener=127.0.0.1:0", "-sgroup.initial.rebalance.delay.ms=0"]);
+    let mut process = start.stderr(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(process.stderr.as_mut().unwrap()).lines().map(Result::unwrap);
+    let [address, url] = ["PLAINTEXT://", " serves "].map(|before| {
+        lines.find_map(|line| Some(line.split_once(before)?.1.split([',', ' ']).next()?.to_owned())).unwrap()
+    });
+    (Broker { process, address }, url)
+}
+
+#[test]
+fn records_are_encoded_and_still_decoded_after_a_crash() {
+    let folder = tempfile::tempdir().unwrap();
+    let (data, file) = (folder.path().join("data"), folder.path().join("order.avsc"));
+    let schema = r#"{"type": "record", "name": "Order", "fields": [{"name": "id", "type": "int"}]}"#;
+    std::fs::write(&file, format!("\u{feff}{schema}\r\n")).unwrap();
+    let (broker, url) = with_registry(&data);
+    let produce = ["produce", "orders", "--create", "--registry", &url, "--schema", file.to_str().unwrap()];
+    let refused = broker.klamm_with_input(&produce, b"{\"id\": 1}\r\n\n{\"id\": \"2\"}\n").err;
+    assert!(refused.contains("line 3: the value: it does not fit schema 1: id: expected int"), "{refused}");
+    assert_eq!(broker.out(&["consume", "orders", "-e"]), "\0\0\0\0\x01\x02\n");
+    broker.klamm_with_input(&["produce", "orders"], b"plain\n");
+    drop(broker);
+
+    let (broker, url) = with_registry(&data);
+    let consumed = broker.klamm(&["consume", "orders", "-e", "--schema", "--registry", &url]);
+    assert_eq!((consumed.code, consumed.out.as_str()), (1, "{\"id\":1}\n"));
+    assert!(
+        consumed.err.contains("offset 1: the value: it does not begin with a schema id"),
+        "{}",
+        consumed.err
+    );
+}
+
+#[test]
+fn a_topic_that_would_lose_schemas_is_refused() {
+    let data = tempfile::tempdir().unwrap();
+    let broker = Broker::start(data.path());
+    broker.out(&["topic", "create", "_schemas"]);
+    let refused = broker.klamm(&["registry", "--listen", "127.0.0.1:0"]).err;
+    assert!(refused.contains("cleanup.policy is delete"), "{refused}");
+}
+
+async fn node(broker: &Broker) -> (Server, Client) {
+    let mut config = Config::default();
+    config.set("listeners", "127.0.0.1:0").unwrap();
+    config.set("kafkastore.bootstrap.servers", &broker.address).unwrap();
+    config.set("kafkagroup.session.timeout.ms", "2000").unwrap();
+    let server = Server::start(config).await.unwrap();
+    let client = Client::new(&format!("http://{}", server.address())).unwrap();
+    (server, client)
+}
+
+/// Registers a schema of its own, again and again while there is no leader.
+async fn register(client: Client, number: usize) -> (i32, Schema) {
+    let schema = Schema::new(SchemaType::Json, format!(r#"{{"title":"{number}"}}"#));
+    for _ in 0..600 {
+        match client.register("s", &schema).await {
+            Err(Error::Refused { code: 50001..=50004 | 503, .. }) => {
+                tokio::time::sleep(std::time::Duration::from_millis(100)).await
+            }
+            registered => return (registered.unwrap().id, schema),
+        }
+    }
+    panic!("no leader was elected");
+}
+
+#[tokio::test]
+async fn nodes_give_each_id_once_while_their_leaders_crash() {
+    let data = tempfile::tempdir().unwrap();
+    let broker = Broker::start_with(&[
+        "--data",
+        data.path().to_str().unwrap(),
+        "--set",
+        "group.min.session.timeout.ms=1000",
+    ]);
+    let mut nodes = vec![node(&broker).await, node(&broker).await, node(&broker).await];
+    // The lowest address leads.
+    nodes.sort_by_key(|(server, _)| server.address().to_string());
+    let mut given = BTreeMap::new();
+    for round in 0..2 {
+        let mut leader = Some(nodes.remove(0));
+        let requests =
+            (0..20).map(|index| register(nodes[index % nodes.len()].1.clone(), round * 20 + index));
+        let mut requests = tokio::task::JoinSet::from_iter(requests);
+        while let Some((id, schema)) = requests.join_next().await.transpose().unwrap() {
+            assert_eq!(given.insert(id, schema), None, "id {id} was given twice");
+            leader.take_if(|_| requests.len() == 15);
+        }
+    }
+    let (_server, fresh) = node(&broker).await;
+    assert_eq!(fresh.versions("s").await.unwrap(), Vec::from_iter(1..=40));
+    for (id, schema) in given {
+        assert_eq!(fresh.schema(SchemaId::Id(id)).await.unwrap(), schema);
+    }
+}
+
+#[test]
+fn the_late_record_of_a_deposed_leader_is_undone_before_compaction_keeps_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let (broker, url) = with_registry(folder.path());
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    runtime.block_on(register(Client::new(&url).unwrap(), 7));
+    let late = br#"{"keytype":"SCHEMA","subject":"s","version":1,"magic":1}|{"id":1,"schema":"[]"}"#;
+    broker.klamm_with_input(&["produce", "_schemas", "-K", "|"], late);
+    // A NOOP, the acknowledged schema, the late record, and the repair.
+    let records =
+        broker.out(&["consume", "_schemas", "--from-beginning", "-K", "|", "-n", "4", "--timeout", "60s"]);
+    assert_eq!(records.lines().nth(3), records.lines().find(|line| line.contains("title")), "{records}");
+}
