@@ -30,6 +30,8 @@ pub(crate) fn bootstrap_ids(count: usize) -> Vec<i32> {
 pub(crate) struct OutboundConfig {
     pub(crate) cluster_id: String,
     pub(crate) bootstrap_servers: Vec<HostPort>,
+    /// The listener by which this node reaches controllers.
+    pub(crate) listener: String,
     pub(crate) dialer: Arc<Dialer>,
     pub(crate) request_timeout: Duration,
     /// `controller.quorum.fetch.max.bytes`.
@@ -126,7 +128,10 @@ impl Outbound {
             let index = usize::try_from(FIRST_BOOTSTRAP_ID - id).ok()?;
             return self.config.bootstrap_servers.get(index).cloned();
         }
-        let endpoint = || voters.get(id)?.endpoints.first();
+        let endpoint = || {
+            let endpoints = &voters.get(id)?.endpoints;
+            endpoints.iter().find(|endpoint| endpoint.name == self.config.listener).or(endpoints.first())
+        };
         let described = || endpoint().map(|at| HostPort { host: at.host.clone(), port: at.port });
         self.learned.get(&id).cloned().or_else(described)
     }

@@ -39,10 +39,24 @@ pub(crate) type Reply<T> = oneshot::Sender<Told<T>>;
 /// An answer, with what goes into every response.
 pub(crate) struct Told<T> {
     pub(crate) answer: T,
-    /// Where the leader listens, if that is known.
-    pub(crate) leader: Option<NodeAddress>,
+    pub(crate) leader: LeaderEndpoints,
     /// The log that the answer is about.
     pub(crate) log: Arc<MetadataLog>,
+}
+
+/// The known listeners of the quorum's leader; none if there is no leader.
+#[derive(Default)]
+pub(crate) struct LeaderEndpoints {
+    id: i32,
+    endpoints: Vec<VoterEndpoint>,
+}
+
+impl LeaderEndpoints {
+    /// Returns the leader's address for a node that asked on this listener: others may speak another protocol.
+    pub(crate) fn on(&self, listener: &str) -> Option<NodeAddress> {
+        let endpoint = self.endpoints.iter().find(|endpoint| endpoint.name == listener)?;
+        Some(NodeAddress { id: self.id, host: endpoint.host.clone(), port: endpoint.port })
+    }
 }
 
 impl Driver {
@@ -106,19 +120,20 @@ impl Driver {
     }
 
     fn told<T>(&self, answer: T) -> Told<T> {
-        Told { answer, leader: self.leader_address(), log: self.parts.log.clone() }
+        Told { answer, leader: self.leader_endpoints().unwrap_or_default(), log: self.parts.log.clone() }
     }
 
-    fn leader_address(&self) -> Option<NodeAddress> {
+    fn leader_endpoints(&self) -> Option<LeaderEndpoints> {
         let quorum = &self.parts.quorum;
         let (id, local) = (quorum.leader_id()?, quorum.local());
         if id == local.key.id {
             // A leader that has been removed from the voters leads until that is committed.
-            let VoterEndpoint { host, port, .. } = local.endpoints.first()?.clone();
-            return Some(NodeAddress { id, host, port });
+            return Some(LeaderEndpoints { id, endpoints: local.endpoints.clone() });
         }
         let HostPort { host, port } = self.outbound.address(id, quorum.current_voters())?;
-        Some(NodeAddress { id, host, port })
+        let in_use = VoterEndpoint { name: self.outbound.config().listener.clone(), host, port };
+        let described = quorum.current_voters().get(id).into_iter().flat_map(|voter| voter.endpoints.clone());
+        Some(LeaderEndpoints { id, endpoints: std::iter::once(in_use).chain(described).collect() })
     }
 
     fn epoch_info(&self, error: ErrorCode) -> EpochInfo {

@@ -18,11 +18,11 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             return context.respond(&BeginQuorumEpochResponse { error_code, ..Default::default() });
         }
     };
-    let address = leader_address(&request, &context.peer.listener);
-    let controller = context.broker.controller().clone();
+    let address = leader_address(&request, context.broker.controller_listener());
+    let (controller, listener) = (context.broker.controller().clone(), context.peer.listener.clone());
     context.respond_later(async move {
         let asked = controller.ask_replica(|reply| ReplicaRequest::BeginEpoch(begin, address, reply)).await;
         let told = asked.map_err(|_| Fault::Stopping)?;
-        Ok(told.answer.to_begin_response(told.leader.as_ref()))
+        Ok(told.answer.to_begin_response(told.leader.on(&listener).as_ref()))
     })
 }

@@ -18,10 +18,10 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             return context.respond(&EndQuorumEpochResponse { error_code, ..Default::default() });
         }
     };
-    let controller = context.broker.controller().clone();
+    let (controller, listener) = (context.broker.controller().clone(), context.peer.listener.clone());
     context.respond_later(async move {
         let asked = controller.ask_replica(|reply| ReplicaRequest::EndEpoch(end, reply)).await;
         let told = asked.map_err(|_| Fault::Stopping)?;
-        Ok(told.answer.to_end_response(told.leader.as_ref()))
+        Ok(told.answer.to_end_response(told.leader.on(&listener).as_ref()))
     })
 }

@@ -29,10 +29,20 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             return context.respond(&FetchSnapshotResponse { error_code, ..Default::default() });
         }
     };
-    Ok(Outcome::Later(Box::pin(run(context.broker.clone(), context.responder(), wanted))))
+    Ok(Outcome::Later(Box::pin(run(
+        context.broker.clone(),
+        context.responder(),
+        context.peer.listener.clone(),
+        wanted,
+    ))))
 }
 
-async fn run(broker: Arc<Broker>, responder: Responder, wanted: SnapshotRequest) -> Result<Response, Fault> {
+async fn run(
+    broker: Arc<Broker>,
+    responder: Responder,
+    listener: Arc<str>,
+    wanted: SnapshotRequest,
+) -> Result<Response, Fault> {
     let asked = broker.controller().ask_replica(|reply| ReplicaRequest::FetchSnapshot(wanted, reply)).await;
     let Told { answer: info, leader, log } = asked.map_err(|_| Fault::Stopping)?;
     let found = match info.error {
@@ -52,7 +62,7 @@ async fn run(broker: Arc<Broker>, responder: Responder, wanted: SnapshotRequest)
     };
     let cold = slices.iter().filter(|slice| !slice.is_cached()).cloned().collect();
     warm(&broker, cold).await?;
-    responder.encode_with_slices(&piece.to_wire(leader.as_ref()), slices)
+    responder.encode_with_slices(&piece.to_wire(leader.on(&listener).as_ref()), slices)
 }
 
 /// The size of the snapshot's file, and the piece of it that is wanted.

@@ -31,6 +31,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let fetch = MetadataFetch {
         broker: context.broker.clone(),
         responder: context.responder(),
+        listener: context.peer.listener.clone(),
         fetch,
         bytes_max: request.max_bytes.max(0) as usize,
         deadline: Instant::now() + Duration::from_millis(request.max_wait_ms.max(0) as u64),
@@ -49,6 +50,7 @@ fn checked(context: &RequestContext<'_>, request: &WireRequest<'_>) -> Result<Fe
 struct MetadataFetch {
     broker: Arc<Broker>,
     responder: Responder,
+    listener: Arc<str>,
     fetch: FetchRequest,
     bytes_max: usize,
     deadline: Instant,
@@ -90,7 +92,7 @@ impl MetadataFetch {
 
     async fn respond(self, told: Told<FetchReply>) -> Result<Response, Fault> {
         let Told { answer: reply, leader, log } = told;
-        let mut response = reply.to_wire(log.log().log_start_offset(), leader.as_ref());
+        let mut response = reply.to_wire(log.log().log_start_offset(), leader.on(&self.listener).as_ref());
         let mut slices = Vec::new();
         let partition = response.responses.first_mut().and_then(|topic| topic.partitions.first_mut());
         if let (FetchAnswer::Records { end_offset }, Some(partition)) = (reply.answer, partition) {

@@ -18,11 +18,11 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         Err(error) => return refuse(context, error),
     };
     let epoch = request.current_leader_epoch;
-    let controller = context.broker.controller().clone();
+    let (controller, listener) = (context.broker.controller().clone(), context.peer.listener.clone());
     context.respond_later(async move {
         let asked = controller.ask_replica(|reply| ReplicaRequest::UpdateVoter(voter, epoch, reply)).await;
         let told = asked.map_err(|_| Fault::Stopping)?;
-        Ok(told.answer.to_update_response(told.leader.as_ref()))
+        Ok(told.answer.to_update_response(told.leader.on(&listener).as_ref()))
     })
 }
 

@@ -16,10 +16,10 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         Ok(vote) => vote,
         Err(error_code) => return context.respond(&WireResponse { error_code, ..WireResponse::default() }),
     };
-    let controller = context.broker.controller().clone();
+    let (controller, listener) = (context.broker.controller().clone(), context.peer.listener.clone());
     context.respond_later(async move {
         let asked = controller.ask_replica(|reply| ReplicaRequest::Vote(vote, reply)).await;
         let told = asked.map_err(|_| Fault::Stopping)?;
-        Ok(told.answer.to_wire(told.leader.as_ref()))
+        Ok(told.answer.to_wire(told.leader.on(&listener).as_ref()))
     })
 }

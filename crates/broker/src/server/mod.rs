@@ -216,6 +216,7 @@ impl Starting {
             ports: sockets::ports(&sockets),
             node,
         });
+        sockets::warn_of_exposure(&sockets, &broker.security);
         let addresses = sockets.iter().map(|socket| (socket.name.clone(), socket.address)).collect();
         let (of_controller, of_broker): (Vec<_>, Vec<_>) =
             sockets.into_iter().partition(|socket| socket.role == ListenerRole::Controller);
@@ -270,6 +271,7 @@ fn run_controller(
         idleness: Idleness::new(config.metadata_max_idle_interval_ms),
         outbound: OutboundConfig {
             cluster_id: broker.cluster_id().to_owned(),
+            listener: broker.controller_listener().to_owned(),
             bootstrap_servers: node.bootstrap_servers.clone(),
             dialer: broker.security.transport.to_controllers.clone(),
             request_timeout: Duration::from_millis(config.controller_quorum_request_timeout_ms.max(1) as u64),

@@ -12,6 +12,7 @@ use crate::broker::Broker;
 use crate::connections::listener;
 use crate::connections::peer::ListenerRole;
 use crate::environment::{Environment, Place};
+use crate::security::Security;
 
 /// A listening socket and what it is for.
 pub(super) struct Socket {
@@ -47,6 +48,24 @@ pub(super) async fn open(
         sockets.push(Socket { name: listener.name.clone(), role, address, is_only, listener: socket });
     }
     Ok(sockets)
+}
+
+/// Says in one line which listeners let in other machines without a login.
+pub(super) fn warn_of_exposure(sockets: &[Socket], security: &Security) {
+    let is_open = |socket: &&Socket| !security.listener(&socket.name).is_some_and(|it| it.authenticates());
+    if let Some(warning) = exposure(sockets.iter().filter(is_open).map(|it| (&*it.name, it.address))) {
+        tracing::warn!("{warning}");
+    }
+}
+
+fn exposure<'s>(open: impl Iterator<Item = (&'s str, SocketAddr)>) -> Option<String> {
+    let exposed = open.filter(|(_, address)| !address.ip().to_canonical().is_loopback());
+    let names = exposed.map(|(name, address)| format!("{name}://{address}")).collect::<Vec<_>>().join(", ");
+    (!names.is_empty()).then(|| {
+        format!(
+            "no authentication on {names}: other machines are let in without a login; see docs/security.md"
+        )
+    })
 }
 
 fn backlog(config: &BrokerConfig) -> u32 {
@@ -94,5 +113,19 @@ impl Socket {
         broker.environment().spawn(Place::Control, move || {
             listener::accept_all(accepting, listener, name.into(), role, is_limited)
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_listeners_beyond_loopback_are_exposed() {
+        let of = |addresses: [&str; 2]| exposure(addresses.into_iter().map(|it| ("L", it.parse().unwrap())));
+        assert_eq!(of(["127.0.0.1:1", "[::1]:2"]), None);
+        assert!(
+            of(["127.0.0.1:1", "0.0.0.0:2"]).unwrap().starts_with("no authentication on L://0.0.0.0:2: ")
+        );
     }
 }

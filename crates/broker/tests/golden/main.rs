@@ -6,6 +6,7 @@
 
 mod base64;
 mod connection;
+mod controller_listeners;
 mod expectation;
 mod layout;
 mod logins;

@@ -40,7 +40,10 @@ const SECURE: &str = "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0
     listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT \
     authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer \
     super.users=User:ANONYMOUS sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512";
-const TOKENS: &str = "delegation.token.secret.key=golden auto.create.topics.enable=true";
+const TOKENS: &str = "delegation.token.secret.key=golden auto.create.topics.enable=true \
+    listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0,QUORUM://127.0.0.1:0 \
+    listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT,\
+    QUORUM:SASL_PLAINTEXT controller.listener.names=CONTROLLER,QUORUM";
 
 fn settings(name: &str) -> String {
     let own = match name {
@@ -63,6 +66,8 @@ pub(crate) struct Node {
     pub(crate) address: SocketAddr,
     /// The listener on which clients log in, if there is one.
     pub(crate) sasl_address: Option<SocketAddr>,
+    /// The controller's listener on which clients log in, if there is one.
+    pub(crate) quorum_address: Option<SocketAddr>,
     _data: tempfile::TempDir,
 }
 
@@ -89,11 +94,13 @@ impl Node {
             let address = |wanted: &str| {
                 addresses.clone().find(|(name, _)| name == wanted).map(|(_, address)| *address)
             };
-            report.send((address("PLAINTEXT").unwrap(), address("SASL_PLAINTEXT"))).unwrap();
+            report
+                .send((address("PLAINTEXT").unwrap(), address("SASL_PLAINTEXT"), address("QUORUM")))
+                .unwrap();
             std::future::pending::<()>().await;
         });
-        let (address, sasl_address) = started.recv().unwrap();
-        let node = Self { threads, address, sasl_address, _data: data };
+        let (address, sasl_address, quorum_address) = started.recv().unwrap();
+        let node = Self { threads, address, sasl_address, quorum_address, _data: data };
         if let Some(level) = name.strip_prefix("tv") {
             node.lower_transaction_version(level.parse().unwrap(), layouts);
         }

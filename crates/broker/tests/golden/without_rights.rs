@@ -57,7 +57,7 @@ fn every_api_refuses_a_user_without_rights() {
     let topic_id =
         &admin.call("Metadata", 12, &json!({"Topics": [{"Name": "secret"}]}))["Topics"][0]["TopicId"];
     let before = everything(&mut admin, &layouts, topic_id);
-    let listeners = [node.sasl_address];
+    let listeners = [node.sasl_address, node.quorum_address];
     let faults: Vec<_> = listeners.iter().flat_map(|it| call_all(it.unwrap(), &layouts, topic_id)).collect();
     assert!(faults.is_empty(), "{}", faults.join("\n"));
     assert_eq!(everything(&mut admin, &layouts, topic_id), before);
@@ -78,8 +78,9 @@ fn call_all(address: SocketAddr, layouts: &Layouts, topic_id: &Value) -> Vec<Str
                 );
                 nobody.receive().unwrap_or_else(|| panic!("{api} {version} closes the connection")).1
             });
-        // Old versions of DescribeLogDirs have no error code.
-        let is_empty = api == "DescribeLogDirs" && existing["Results"] == json!([]);
+        // Old versions of these have no error code for the request as a whole.
+        let is_empty = matches!((api, version), ("DescribeLogDirs", ..3) | ("Fetch", ..7))
+            && existing.get("Results").or(existing.get("Responses")) == Some(&json!([]));
         if !(OPEN.contains(&api) || is_empty || is_refused(&existing)) {
             faults.push(format!("{api} {version} is not refused: {existing}"));
         }
