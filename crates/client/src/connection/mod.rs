@@ -8,6 +8,7 @@
 mod frames;
 mod security;
 mod task;
+mod throttle;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,6 +24,7 @@ use tokio::time::Instant;
 
 pub(crate) use self::security::SecurityCache;
 use self::task::Outgoing;
+use self::throttle::Throttle;
 use crate::config::ClientConfig;
 use crate::error::{BrokerName, ConnectError, RequestError};
 
@@ -42,6 +44,7 @@ struct Inner {
     client_id: String,
     timeout: Duration,
     requests: mpsc::Sender<Outgoing>,
+    throttle: Throttle,
     is_given_up: AtomicBool,
     task: Arc<TaskGuard>,
 }
@@ -62,6 +65,7 @@ pub(crate) struct Pending {
     connection: Connection,
     api: ApiKey,
     version: i16,
+    timeout: Duration,
     deadline: Instant,
     answer: oneshot::Receiver<Vec<u8>>,
 }
@@ -100,6 +104,7 @@ impl Connection {
             client_id: config.client_id.clone(),
             timeout: Duration::from_millis(config.request_timeout_ms),
             requests,
+            throttle: Throttle::default(),
             is_given_up: AtomicBool::new(false),
             task,
         };
@@ -189,7 +194,7 @@ impl Connection {
         let deadline = Instant::now() + timeout;
         let sent = self.inner.requests.send(Outgoing { frame, reply, expects_response }).await;
         sent.map_err(|_| RequestError::Disconnected { broker: self.broker().clone(), api })?;
-        Ok(Pending { connection: self.clone(), api, version, deadline, answer })
+        Ok(Pending { connection: self.clone(), api, version, timeout, deadline, answer })
     }
 
     /// Closes the connection. All that wait for an answer get an error.
@@ -203,10 +208,21 @@ impl Connection {
 impl Pending {
     /// Waits for the response.
     pub(crate) async fn response(self) -> Result<Response, RequestError> {
-        let Self { connection, api, version, deadline, answer } = self;
+        let Self { connection, api, version, timeout, mut deadline, mut answer } = self;
         let broker = connection.broker().clone();
-        match tokio::time::timeout_at(deadline, answer).await {
-            Ok(Ok(bytes)) => Ok(Response { bytes, version, broker }),
+        let throttle = &connection.inner.throttle;
+        let mut answered = tokio::time::timeout_at(deadline, &mut answer).await;
+        while answered.is_err()
+            && let Some(later) = throttle.postpone(deadline, timeout)
+        {
+            deadline = later;
+            answered = tokio::time::timeout_at(deadline, &mut answer).await;
+        }
+        match answered {
+            Ok(Ok(bytes)) => {
+                throttle.note(api, version, &bytes, Instant::now());
+                Ok(Response { bytes, version, broker })
+            }
             Ok(Err(_)) => {
                 connection.inner.is_given_up.store(true, Ordering::Relaxed);
                 Err(RequestError::Disconnected { broker, api })
