@@ -50,6 +50,10 @@ pub(crate) struct Arguments {
     #[arg(long)]
     pub(crate) foreign_clients: bool,
 
+    /// Instead of faults, take the cluster from plaintext to TLS, SCRAM and ACLs by rolling restarts
+    #[arg(long, conflicts_with_all = ["faults", "cycles", "foreign_clients", "streams"])]
+    pub(crate) secure: bool,
+
     /// Keep the voters in the nodes' files instead of the metadata log
     #[arg(long)]
     pub(crate) static_voters: bool,

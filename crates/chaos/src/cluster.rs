@@ -134,6 +134,16 @@ impl Cluster {
         Ok(())
     }
 
+    /// Stops a node, and starts it with these lines at the end of its settings.
+    pub(crate) async fn restart_with(&mut self, id: u16, lines: &str) -> Result<()> {
+        let node = self.node(id);
+        if !node.stop().await? {
+            return Err(Failure::new(format!("node {id} does not stop on SIGTERM")));
+        }
+        std::fs::write(node.settings(), std::fs::read_to_string(node.settings())? + lines)?;
+        self.start_all()
+    }
+
     /// Takes the nodes' own disks away, with all that is on them.
     pub(crate) fn release_disks(&mut self) -> Result<()> {
         self.nodes.iter_mut().try_for_each(Node::release_disk)
@@ -278,7 +288,7 @@ fn random_uuid(klamm: &Path) -> Result<String> {
     output_of(Command::new(klamm).arg("random-uuid"))
 }
 
-fn output_of(command: &mut Command) -> Result<String> {
+pub(crate) fn output_of(command: &mut Command) -> Result<String> {
     let output =
         command.output().map_err(|error| Failure::new(format!("cannot run {command:?}: {error}")))?;
     if !output.status.success() {

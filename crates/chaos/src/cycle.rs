@@ -12,15 +12,23 @@ use crate::foreign_clients::ForeignClients;
 use crate::history::History;
 use crate::load::{Load, Told};
 use crate::report::{Row, print_header, print_row, print_summary, print_violations};
-use crate::sync;
+use crate::{securing, sync};
 
 /// Whether everything held that has to.
 pub(crate) async fn run(arguments: &Arguments) -> Result<bool> {
     let seed = arguments.seed.unwrap_or_else(seed_of_now);
     let temporary = tempfile::Builder::new().prefix("klamm-chaos-").tempdir()?;
     let folder = arguments.folder.clone().unwrap_or_else(|| temporary.path().to_owned());
-    println!("seed {seed}, {} nodes, {} cycles, in {}", arguments.nodes, arguments.cycles, folder.display());
+    if !arguments.secure {
+        println!(
+            "seed {seed}, {} nodes, {} cycles, in {}",
+            arguments.nodes,
+            arguments.cycles,
+            folder.display()
+        );
+    }
     let outcome = match arguments.streams {
+        _ if arguments.secure => securing::run(arguments, &folder).await,
         Some(seconds) => crate::streams::run(arguments, seed, &folder, seconds).await,
         None => run_in(arguments, seed, &folder).await,
     };
@@ -108,7 +116,7 @@ async fn suffer(
     })
 }
 
-fn judge(told: Told, mut complaints: Vec<String>) -> bool {
+pub(crate) fn judge(told: Told, mut complaints: Vec<String>) -> bool {
     let Told { acknowledged, tailed, stored, unknown, complaints: of_consumer } = told;
     complaints.extend(of_consumer);
     let count = |part: &crate::history::ByPartition| part.values().map(Vec::len).sum::<usize>();

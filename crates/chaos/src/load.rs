@@ -1,6 +1,6 @@
 //! The load: idempotent producers with acks=all, and a consumer that reads along.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -14,6 +14,7 @@ use tokio::time::Instant;
 
 use crate::failure::{Failure, Result};
 use crate::history::{ByPartition, Number, Placed};
+use crate::settings::Login;
 
 pub(crate) const TOPIC: &str = "chaos";
 const PARTITIONS: i32 = 6;
@@ -36,7 +37,8 @@ struct Seen {
     /// The longest pause between two acknowledgements since it was asked last, in milliseconds.
     longest_gap_ms: AtomicU64,
     last: Mutex<Option<Instant>>,
-    is_over: AtomicBool,
+    /// Producers up to this id stop.
+    stopped: AtomicU8,
 }
 
 /// Producers and a consumer at work.
@@ -45,6 +47,7 @@ pub(crate) struct Load {
     producers: Vec<JoinHandle<()>>,
     tail: JoinHandle<()>,
     bootstrap: String,
+    login: Login,
 }
 
 /// What the load was told in all.
@@ -66,21 +69,46 @@ impl Load {
             created.map_err(|refusal| Failure::new(format!("topic {name}: {refusal}")))?;
         }
         let seen = Arc::new(Seen::default());
-        let config = consumer_config(bootstrap)?;
-        let tail = tokio::spawn(tail(Consumer::new(config)?, Arc::clone(&seen)));
-        let mut running = Vec::new();
-        for id in 1..=producers {
-            let config = ProducerConfig::from_properties([
-                ("bootstrap.servers", bootstrap),
+        let login = Login::default();
+        let tail = tokio::spawn(tail(Consumer::new(consumer_config(bootstrap, &login)?)?, Arc::clone(&seen)));
+        let mut load = Self { seen, producers: Vec::new(), tail, bootstrap: bootstrap.to_owned(), login };
+        load.add_producers(producers, rate)?;
+        Ok(load)
+    }
+
+    /// Replaces the clients as a deployment does: new producers start before the old ones stop, and the new
+    /// consumer goes on where the old one was.
+    pub(crate) fn move_to(&mut self, bootstrap: String, login: Login, rate: u32) -> Result<()> {
+        let consumer = Consumer::new(consumer_config(&bootstrap, &login)?)?;
+        (self.bootstrap, self.login) = (bootstrap, login);
+        let old = self.producers.len() as u8;
+        self.add_producers(old, rate)?;
+        self.seen.stopped.store(old, Ordering::Relaxed);
+        self.tail.abort();
+        self.tail = tokio::spawn(tail(consumer, Arc::clone(&self.seen)));
+        Ok(())
+    }
+
+    fn add_producers(&mut self, count: u8, rate: u32) -> Result<()> {
+        for _ in 0..count {
+            let id =
+                u8::try_from(self.producers.len() + 1).map_err(|_| Failure::new("too many producers"))?;
+            let config = ProducerConfig::from_properties(self.login.with(&[
+                ("bootstrap.servers", &self.bootstrap),
                 ("acks", "all"),
                 ("enable.idempotence", "true"),
                 ("linger.ms", "5"),
                 ("request.timeout.ms", "5000"),
                 ("delivery.timeout.ms", "60000"),
-            ])?;
-            running.push(tokio::spawn(produce(Producer::new(config)?, id, rate, Arc::clone(&seen))));
+            ]))?;
+            self.producers.push(tokio::spawn(produce(
+                Producer::new(config)?,
+                id,
+                rate,
+                Arc::clone(&self.seen),
+            )));
         }
-        Ok(Self { seen, producers: running, tail, bootstrap: bootstrap.to_owned() })
+        Ok(())
     }
 
     /// How many records were acknowledged so far.
@@ -97,12 +125,12 @@ impl Load {
 
     /// Stops producing, waits for what is on its way, and reads everything there is.
     pub(crate) async fn finish(self, admin: &Admin) -> Result<Told> {
-        self.seen.is_over.store(true, Ordering::Relaxed);
+        self.seen.stopped.store(u8::MAX, Ordering::Relaxed);
         for producer in self.producers {
             producer.await.map_err(|error| Failure::new(format!("a producer: {error}")))?;
         }
         let ends = ends(admin).await?;
-        let stored = read_all(&self.bootstrap, &ends).await?;
+        let stored = read_all(consumer_config(&self.bootstrap, &self.login)?, &ends).await?;
         let deadline = Instant::now() + READ_TIME_MAX;
         let has_read = |tailed: &ByPartition| {
             stored.iter().all(|(partition, records)| {
@@ -130,7 +158,7 @@ async fn produce(producer: Producer, id: u8, rate: u32, seen: Arc<Seen>) {
     let mut bursts = tokio::time::interval(Duration::from_secs(1) / BURSTS_PER_SECOND);
     bursts.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
     let mut sequence = 0u64;
-    while !seen.is_over.load(Ordering::Relaxed) {
+    while id > seen.stopped.load(Ordering::Relaxed) {
         bursts.tick().await;
         for _ in 0..rate.div_ceil(BURSTS_PER_SECOND) {
             let number = Number { producer: id, sequence };
@@ -181,7 +209,8 @@ impl Seen {
 }
 
 async fn tail(mut consumer: Consumer, seen: Arc<Seen>) {
-    if let Err(error) = consumer.assign(all_partitions()) {
+    let starts = behind(&lock(&seen.tailed));
+    if let Err(error) = consumer.assign(starts) {
         lock(&seen.complaints).push(error.to_string());
         return;
     }
@@ -203,8 +232,12 @@ async fn tail(mut consumer: Consumer, seen: Arc<Seen>) {
     }
 }
 
-fn all_partitions() -> impl Iterator<Item = (TopicPartition, StartAt)> {
-    (0..PARTITIONS).map(|partition| (TopicPartition::new(TOPIC, partition), StartAt::Offset(0)))
+/// Returns each partition with the offset behind the records that were read of it.
+fn behind(read: &ByPartition) -> Vec<(TopicPartition, StartAt)> {
+    let next = |partition| read.get(&partition).and_then(|it| it.last()).map_or(0, |last| last.offset + 1);
+    (0..PARTITIONS)
+        .map(|partition| (TopicPartition::new(TOPIC, partition), StartAt::Offset(next(partition))))
+        .collect()
 }
 
 fn placed(records: &klamm_client::Records) -> Vec<Placed> {
@@ -216,12 +249,12 @@ fn placed(records: &klamm_client::Records) -> Vec<Placed> {
 }
 
 /// A consumer that does not jump: an offset that is not there any more is an error.
-fn consumer_config(bootstrap: &str) -> Result<ConsumerConfig> {
-    let mut config = ConsumerConfig::from_properties([
+fn consumer_config(bootstrap: &str, login: &Login) -> Result<ConsumerConfig> {
+    let mut config = ConsumerConfig::from_properties(login.with(&[
         ("bootstrap.servers", bootstrap),
         ("auto.offset.reset", "none"),
         ("request.timeout.ms", "5000"),
-    ])?;
+    ]))?;
     config.isolation_level = IsolationLevel::ReadUncommitted;
     Ok(config)
 }
@@ -238,9 +271,9 @@ async fn ends(admin: &Admin) -> Result<Vec<(i32, i64)>> {
 }
 
 /// Reads every partition from its start to its end.
-async fn read_all(bootstrap: &str, ends: &[(i32, i64)]) -> Result<ByPartition> {
-    let mut consumer = Consumer::new(consumer_config(bootstrap)?)?;
-    consumer.assign(all_partitions()).map_err(|error| Failure::new(error.to_string()))?;
+async fn read_all(config: ConsumerConfig, ends: &[(i32, i64)]) -> Result<ByPartition> {
+    let mut consumer = Consumer::new(config)?;
+    consumer.assign(behind(&ByPartition::new())).map_err(|error| Failure::new(error.to_string()))?;
     let mut stored = ByPartition::new();
     let deadline = Instant::now() + READ_TIME_MAX;
     let is_done = |stored: &ByPartition| {

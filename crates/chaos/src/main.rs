@@ -21,6 +21,7 @@ mod load;
 mod node;
 mod proxy;
 mod report;
+mod securing;
 mod settings;
 mod source;
 mod streams;

@@ -35,8 +35,27 @@ impl Ports {
         self.base + 4
     }
 
+    pub(crate) fn secure_brokers(self) -> u16 {
+        self.base + 5
+    }
+
+    pub(crate) fn secure_controllers(self) -> u16 {
+        self.base + 6
+    }
+
     pub(crate) fn all(self) -> impl Iterator<Item = u16> {
-        self.base..=self.controllers_proxy()
+        self.base..=self.secure_controllers()
+    }
+}
+
+/// The settings by which a client logs in; none for plaintext.
+#[derive(Clone, Default)]
+pub(crate) struct Login(pub(crate) Vec<(&'static str, String)>);
+
+impl Login {
+    /// Returns a client's own settings together with those of the login.
+    pub(crate) fn with<'a>(&'a self, own: &[(&'a str, &'a str)]) -> Vec<(&'a str, &'a str)> {
+        self.0.iter().map(|(name, value)| (*name, value.as_str())).chain(own.iter().copied()).collect()
     }
 }
 

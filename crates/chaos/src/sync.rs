@@ -7,6 +7,7 @@ use klamm_client::{Admin, AdminConfig, AdminError};
 use tokio::time::Instant;
 
 use crate::failure::Result;
+use crate::settings::Login;
 
 /// Between two looks.
 const LOOK: Duration = Duration::from_millis(100);
@@ -18,12 +19,22 @@ const VOTER_LAG_MS_MAX: i64 = 3_000;
 pub(crate) async fn wait(
     addresses: &[String],
     within: Duration,
+    meanwhile: impl FnMut() -> Result<()>,
+) -> Result<std::result::Result<Duration, String>> {
+    wait_as(&Login::default(), addresses, within, meanwhile).await
+}
+
+/// The same for a cluster that demands a login.
+pub(crate) async fn wait_as(
+    login: &Login,
+    addresses: &[String],
+    within: Duration,
     mut meanwhile: impl FnMut() -> Result<()>,
 ) -> Result<std::result::Result<Duration, String>> {
     let began = Instant::now();
     loop {
         meanwhile()?;
-        let missing = match missing(addresses).await {
+        let missing = match missing(login, addresses).await {
             Ok(None) => return Ok(Ok(began.elapsed())),
             Ok(Some(missing)) => missing,
             Err(error) => error.to_string(),
@@ -36,18 +47,22 @@ pub(crate) async fn wait(
 }
 
 /// What is not in sync; each node is asked by itself, since one that lags behind may not know.
-async fn missing(addresses: &[String]) -> std::result::Result<Option<String>, AdminError> {
+async fn missing(login: &Login, addresses: &[String]) -> std::result::Result<Option<String>, AdminError> {
     for (node, address) in (1..).zip(addresses) {
-        if let Some(missing) = missing_at(address, addresses.len()).await? {
+        if let Some(missing) = missing_at(login, address, addresses.len()).await? {
             return Ok(Some(format!("node {node} says: {missing}")));
         }
     }
     Ok(None)
 }
 
-async fn missing_at(address: &str, nodes: usize) -> std::result::Result<Option<String>, AdminError> {
+async fn missing_at(
+    login: &Login,
+    address: &str,
+    nodes: usize,
+) -> std::result::Result<Option<String>, AdminError> {
     let patience = [("default.api.timeout.ms", "2000"), ("request.timeout.ms", "2000")];
-    let properties = [("bootstrap.servers", address)].into_iter().chain(patience);
+    let properties = login.with(&[("bootstrap.servers", address)]).into_iter().chain(patience);
     let Ok(config) = AdminConfig::from_properties(properties) else { return Ok(None) };
     let admin = Admin::new(config);
     for topic in admin.list_topics(true).await? {
