@@ -25,6 +25,7 @@ impl Address {
         let stream = TcpStream::connect((self.host.as_str(), self.port)).await?;
         stream.set_nodelay(true)?;
         rustix::net::sockopt::set_socket_keepalive(&stream, true)?;
+        rustix::net::sockopt::set_tcp_keepidle(&stream, crate::limits::KEEPALIVE_IDLE)?;
         Ok(stream)
     }
 

@@ -168,7 +168,9 @@ impl FileSource {
         }
         self.cursors.retain(|inode, _| found.contains_key(inode));
         let mut found: Vec<_> = found.into_values().collect();
-        found.sort_by_cached_key(|file| (file.metadata.modified().ok(), !file.is_rotated, file.path.clone()));
+        found.sort_by_cached_key(|file| {
+            (file.metadata.modified().ok(), !file.is_rotated, file.metadata.created().ok(), file.path.clone())
+        });
         Ok(found)
     }
 

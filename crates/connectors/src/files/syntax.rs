@@ -75,10 +75,15 @@ fn rows(text: &[u8], delimiter: u8, is_final: bool) -> impl Iterator<Item = (&[u
     })
 }
 
-/// Chooses the delimiter that gives the first row the most columns; the comma wins a tie.
+/// Chooses the delimiter that gives the first row the most columns; the comma wins a tie. The second row counts next, so
+/// that a title above the header is an error and does not make the whole file one column.
 fn guess_delimiter(text: &[u8]) -> u8 {
     let width = |delimiter: &u8| {
-        rows(text, *delimiter, false).find(|(_, row)| !is_blank(row)).map(|(_, row)| row.len())
+        rows(text, *delimiter, false)
+            .filter(|(_, row)| !is_blank(row))
+            .map(|(_, row)| row.len())
+            .take(2)
+            .collect::<Vec<_>>()
     };
     b"|\t;,".iter().copied().max_by_key(width).unwrap_or(b',')
 }
@@ -88,6 +93,11 @@ fn is_blank(row: &ByteRecord) -> bool {
 }
 
 fn columns(names: &ByteRecord) -> Result<Schema, Error> {
+    if names.as_slice().contains(&0) {
+        return Err(Error::data(
+            "the header has NUL bytes, as in UTF-16 without a byte-order mark; save the file as UTF-8",
+        ));
+    }
     let mut names = names.iter().map(|name| utf_8(name).map(str::trim)).collect::<Result<Vec<_>, _>>()?;
     while names.pop_if(|name| name.is_empty()).is_some() {}
     names.into_iter().zip(1..).try_fold(Schema::structure(), |schema, (name, number)| {
@@ -117,6 +127,6 @@ fn row_value(columns: &Schema, row: &ByteRecord) -> Result<Option<SchemaAndValue
 }
 
 fn utf_8(bytes: &[u8]) -> Result<&str, Error> {
-    let text = str::from_utf8(bytes).ok().filter(|text| !text.contains('\0'));
-    text.ok_or_else(|| Error::data("the text is not UTF-8; save the file as UTF-8 or set file.encoding"))
+    str::from_utf8(bytes)
+        .map_err(|_| Error::data("the text is not UTF-8; save the file as UTF-8 or set file.encoding"))
 }

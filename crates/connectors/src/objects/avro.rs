@@ -80,6 +80,7 @@ fn datum(shape: &Shape, schema: &Schema, value: &Value) -> Avro {
             Avro::Array(items.iter().map(|item| datum(shape, &array.items, item)).collect())
         }
         (_, Schema::Decimal(_), Value::Bytes(bytes)) => Avro::Decimal(bytes.into()),
+        (_, Schema::Double, Value::Int64(number)) => Avro::Double(*number as f64),
         (.., Value::Bytes(bytes)) => Avro::Bytes(bytes.clone()),
         (.., Value::String(text)) => Avro::String(text.clone()),
         (.., Value::Boolean(truth)) => Avro::Boolean(*truth),

@@ -26,6 +26,8 @@ impl Shape {
     pub(super) fn admits(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Unknown, _) | (_, Self::Unknown) => true,
+            // JSON writes the same field as 10 and as 10.5.
+            (Self::Scalar(Kind::Int64 | Kind::Float64), Self::Scalar(Kind::Int64 | Kind::Float64)) => true,
             (Self::Scalar(ours), Self::Scalar(theirs)) => ours == theirs,
             (Self::List(ours), Self::List(theirs)) => ours.admits(theirs),
             (Self::Struct(ours), Self::Struct(theirs)) => theirs.iter().all(|(name, shape)| {
@@ -41,6 +43,7 @@ impl Shape {
     pub(super) fn merge(&mut self, other: Self) {
         match (self, other) {
             (unknown @ Self::Unknown, other) => *unknown = other,
+            (Self::Scalar(ours), Self::Scalar(Kind::Float64)) => *ours = Kind::Float64,
             (Self::List(ours), Self::List(theirs)) => ours.merge(*theirs),
             (Self::Struct(ours), Self::Struct(theirs)) => {
                 for (name, shape) in theirs {

@@ -96,3 +96,12 @@ async fn random_text_survives_csv_out_and_in_across_rotations() {
         take(&mut source::<FileSource>(&format!("{settings}/*.csv"), &[]).await, rows.len()).await.unwrap();
     assert!(texts(&read) == rows.iter().map(ToString::to_string).collect::<Vec<_>>());
 }
+
+#[tokio::test]
+async fn a_title_is_not_taken_for_the_header() {
+    let folder = tempfile::tempdir().unwrap();
+    append(&folder.path().join("a"), "Report\nid;name\n1;x\n");
+    let mut task =
+        source::<FileSource>(&format!("file={}/a & format=csv", folder.path().display()), &[]).await;
+    assert_fails(take(&mut task, 1).await, "skip.lines");
+}

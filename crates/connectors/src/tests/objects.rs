@@ -76,7 +76,7 @@ async fn nested_records_share_a_file_until_their_types_conflict() {
     async fn first_file(format: &str) -> Vec<u8> {
         let folder = tempfile::tempdir().unwrap();
         let values =
-            j!([{ "a": null }, { "a": [[1, null], [], [2]], "b c": { "d": true } }, { "a": "text" }]);
+            j!([{ "a": null }, { "a": [[1, null], [], [2.5]], "b c": { "d": true } }, { "a": "text" }]);
         open(folder.path(), &format!("flush.size=3 & format={format}"))
             .await
             .0
@@ -92,13 +92,13 @@ async fn nested_records_share_a_file_until_their_types_conflict() {
     let rows: Vec<_> = parquet::record::reader::RowIter::from_file_into(Box::new(parquet))
         .map(|row| row.unwrap().to_string())
         .collect();
-    assert_eq!(rows, ["{a: null, b c: null}", "{a: [[1, null], [], [2]], b c: {d: true}}"]);
+    assert_eq!(rows, ["{a: null, b c: null}", "{a: [[1.0, null], [], [2.5]], b c: {d: true}}"]);
 
     let avro = first_file("avro").await;
     let rows: Vec<serde_json::Value> =
         apache_avro::Reader::new(&avro[..]).unwrap().map(|row| row.unwrap().try_into().unwrap()).collect();
     assert_eq!(
         rows,
-        [j!({ "a": null, "b_c": null }), j!({ "a": [[1, null], [], [2]], "b_c": { "d": true } })]
+        [j!({ "a": null, "b_c": null }), j!({ "a": [[1.0, null], [], [2.5]], "b_c": { "d": true } })]
     );
 }
