@@ -86,8 +86,13 @@ impl TransactionShard {
         if current.producer_epoch != producer.producer_epoch && (is_open || !is_repeated) {
             return Err(ErrorCode::PRODUCER_FENCED);
         }
+        // A time-out has used the epoch that is kept for fencing. The producer's own abort ends the
+        // transaction once more, to give it another id.
+        let needs_id = current.producer_epoch == i16::MAX && !current.state.is_commit();
         match current.state {
-            TransactionState::CompleteCommit | TransactionState::CompleteAbort if is_repeated => {
+            TransactionState::CompleteCommit | TransactionState::CompleteAbort
+                if is_repeated && !needs_id =>
+            {
                 match current.state.is_commit() == ending.is_commit {
                     true => Ok(Decision::Repeated),
                     false => Err(ErrorCode::INVALID_TXN_STATE),

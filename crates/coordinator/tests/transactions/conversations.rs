@@ -141,3 +141,21 @@ fn many_time_outs_wait_for_a_log_that_refuses_appends() {
         assert!(ids.iter().all(|id| it.state(id) == state));
     }
 }
+
+#[test]
+fn a_time_out_in_the_last_epoch_leads_to_another_producer_id() {
+    let mut it = Coordinator::new(2);
+    let last =
+        std::iter::repeat_with(|| it.init("t", None).unwrap()).find(|it| it.1 == i16::MAX - 1).unwrap();
+    it.add("t", last, "a");
+    it.now_ms += 75_000;
+    it.run_timers();
+    let markers = it.take_markers();
+    it.write_markers(&markers, true);
+    assert_eq!(it.end("t", last, true), Err(ErrorCode::INVALID_TXN_STATE));
+    let next = it.end("t", last, false).unwrap();
+    assert!(next.0 != last.0 && next.1 == 0, "{next:?}");
+    it.run_timers();
+    assert_eq!(it.end("t", last, false), Ok(next));
+    assert_eq!(it.add("t", next, "a"), ErrorCode::NONE);
+}
