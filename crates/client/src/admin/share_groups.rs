@@ -59,6 +59,9 @@ impl Admin {
         let (_, topics) = self
             .of_coordinator(group, &request, |response| {
                 let Some(described) = response.groups.into_iter().next() else { return Ok(Vec::new()) };
+                for partition in described.topics.iter().flat_map(|topic| &topic.partitions) {
+                    Refusal::check(partition.error_code, partition.error_message.clone())?;
+                }
                 Refusal::check(described.error_code, described.error_message).map(|()| described.topics)
             })
             .await?;

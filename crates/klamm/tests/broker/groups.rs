@@ -146,3 +146,27 @@ fn rejected_records_are_copied_to_the_dead_letter_topic() {
     });
     assert!(broker.out(&["consume", "dlq.t", "--from-beginning", "--max-count", "3"]) == lines);
 }
+
+#[test]
+fn locks_are_renewed_where_the_group_allows_it() {
+    let data = tempfile::tempdir().unwrap();
+    let broker = start_quick(data.path(), &[]);
+    in_time(async {
+        let mut consumer = worker(&broker, &["t"]);
+        for is_allowed in [true, false] {
+            let setting = format!("share.renew.acknowledge.enable={is_allowed}");
+            broker.out(&[
+                "config",
+                "set",
+                "--group",
+                "workers",
+                "share.auto.offset.reset=earliest",
+                &setting,
+            ]);
+            broker.klamm_with_input(&["produce", "t"], b"slow\n");
+            assert_eq!(consumer.next().await.unwrap().len(), 1);
+            assert_eq!(consumer.renew().await.is_ok(), is_allowed);
+            consumer.commit().await.unwrap();
+        }
+    });
+}

@@ -20,6 +20,7 @@ use crate::cluster::Cluster;
 const JOIN: i32 = 0;
 /// The epoch with which it leaves.
 const LEAVE: i32 = -1;
+const FIRST_PAUSE: Duration = Duration::from_millis(100);
 
 pub(super) struct Membership {
     cluster: Arc<Cluster>,
@@ -168,6 +169,12 @@ impl Membership {
                         state.assigned.clear();
                         Duration::ZERO
                     }
+                    // The group was deleted after this member's session had expired.
+                    ErrorCode::GROUP_ID_NOT_FOUND if state.epoch != JOIN => {
+                        state.epoch = JOIN;
+                        state.assigned.clear();
+                        backoff
+                    }
                     code => {
                         state.coordinator = None;
                         if !code.is_retriable() {
@@ -192,13 +199,16 @@ pub(super) fn random_member_id() -> Uuid {
 
 /// Heartbeats until it is aborted.
 async fn run(membership: Arc<Membership>) {
+    // A new group gets its partitions shortly after the first heartbeat, so the next ones come early.
+    let mut pause_max = FIRST_PAUSE;
     loop {
         let has_topics = !membership.state.lock().topics.is_empty();
         if !has_topics {
             membership.wake.notified().await;
             continue;
         }
-        let pause = membership.beat().await;
+        let pause = membership.beat().await.min(pause_max);
+        pause_max = pause_max.saturating_mul(2);
         let _ = tokio::time::timeout(pause, membership.wake.notified()).await;
     }
 }

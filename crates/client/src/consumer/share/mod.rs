@@ -163,6 +163,34 @@ impl ShareConsumer {
         })
     }
 
+    /// Holds the records delivered last for another `share.record.lock.duration.ms`.
+    ///
+    /// # Errors
+    /// If their locks have expired, or the group does not allow it. They may be another member's then.
+    pub async fn renew(&mut self) -> Result<(), ConsumeError> {
+        let Some(Delivered { node, place, records, .. }) = &self.delivered else { return Ok(()) };
+        let (node, place, records) = (*node, *place, records.clone());
+        let partition = records.partition().clone();
+        let lost = ConsumeError::Partition { partition, code: ErrorCode::SHARE_SESSION_NOT_FOUND };
+        self.wait_for_answer(node).await;
+        let session = self.sessions.entry(node).or_default();
+        let Some(request) = session.renew(place, records.renewed()) else { return Err(lost) };
+        let errors_before = self.errors.len();
+        self.send_acknowledgements(node, request);
+        self.wait_for_answer(node).await;
+        let is_lost = !self.sessions.entry(node).or_default().has(place);
+        self.errors.remove(errors_before).or(is_lost.then_some(lost)).map_or(Ok(()), Err)
+    }
+
+    /// Takes answers in until no request to this leader is in flight.
+    async fn wait_for_answer(&mut self, node: i32) {
+        while self.sessions.get(&node).is_some_and(|session| session.is_busy)
+            && let Some(Ok((from, answer))) = self.answers.join_next().await
+        {
+            self.take_in(from, answer);
+        }
+    }
+
     /// Acknowledges what was delivered, and waits until that is stored.
     ///
     /// # Errors

@@ -14,6 +14,8 @@ use crate::consumer::records::{CorruptBatch, Records};
 
 /// Says that there is no record at an offset.
 const GAP: i8 = 0;
+/// Prolongs the lock of a record.
+const RENEW: i8 = 4;
 
 /// Records of one partition that are this member's until they are acknowledged or its time is over.
 #[derive(Debug, Clone)]
@@ -87,6 +89,15 @@ impl ShareRecords {
 
     pub(super) fn has_acquired(&self, offset: i64) -> bool {
         self.offsets.binary_search(&offset).is_ok()
+    }
+
+    pub(super) fn renewed(&self) -> Vec<AcknowledgementBatch> {
+        let batch = |range: &AcquiredRecords| AcknowledgementBatch {
+            first_offset: range.first_offset,
+            last_offset: range.last_offset,
+            acknowledge_types: vec![RENEW],
+        };
+        self.acquired.iter().map(batch).collect()
     }
 
     /// One acknowledgement for each acquired offset. What is not named is accepted.

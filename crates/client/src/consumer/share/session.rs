@@ -97,6 +97,20 @@ impl Session {
         Some(ShareAcknowledgeRequest { share_session_epoch, topics, ..ShareAcknowledgeRequest::default() })
     }
 
+    /// Returns the request that renews locks; `None` if the session that held them is gone.
+    pub(super) fn renew(
+        &mut self,
+        place: Place,
+        batches: Vec<AcknowledgementBatch>,
+    ) -> Option<ShareAcknowledgeRequest<'static>> {
+        self.add(place, batches);
+        Some(ShareAcknowledgeRequest { is_renew_ack: true, ..self.acknowledge(false)? })
+    }
+
+    pub(super) fn has(&self, place: Place) -> bool {
+        self.known.contains(&place)
+    }
+
     fn take_acknowledgements(&mut self) -> BTreeMap<Place, Vec<AcknowledgementBatch>> {
         self.in_flight = self.acknowledgements.keys().next().copied();
         std::mem::take(&mut self.acknowledgements)
