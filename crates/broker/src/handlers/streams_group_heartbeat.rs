@@ -2,6 +2,7 @@
 //! (KIP-1071). The topics that its application keeps to itself are created on the way.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use klamm_coordinator::Response as GroupResponse;
 use klamm_metadata::topic_name;
@@ -10,18 +11,20 @@ use klamm_protocol::messages::streams_group_heartbeat_request::{Subtopology, Top
 use klamm_protocol::messages::streams_group_heartbeat_response::Status;
 use klamm_protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 use klamm_protocol::{ApiKey, ErrorCode, Reader};
+use tokio::sync::oneshot;
 
 use crate::broker::Broker;
 use crate::connections::peer::Peer;
-use crate::connections::request::{Fault, HandlerResult, Outcome, RequestContext};
+use crate::connections::request::{HandlerResult, RequestContext};
 use crate::coordinators::group_protocols::GroupProtocol;
-use crate::coordinators::groups::Reply;
 use crate::coordinators::internal_topics;
 use crate::environment::Place;
 use crate::handlers::group_reply;
 
 /// The status code of a group whose internal topics do not exist.
 const MISSING_INTERNAL_TOPICS: i8 = 3;
+/// How long a heartbeat waits for the controller to refuse internal topics.
+const REFUSAL_WAIT: Duration = Duration::from_millis(250);
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     if let Some(reason) = GroupProtocol::Streams.refusal(context.broker) {
@@ -50,14 +53,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let reply = group_reply::call(context, &request.group_id, |shard, caller| {
         shard.streams_group_heartbeat(caller, &request)
     });
-    let (broker, peer, responder) = (context.broker.clone(), context.peer.clone(), context.responder());
-    match reply {
-        Reply::Now(response) => Ok(Outcome::Respond(responder.encode(&finish(&broker, &peer, response))?)),
-        Reply::Later(receiver) => Ok(Outcome::Later(Box::pin(async move {
-            let response = receiver.await.map_err(|_| Fault::Stopping)?;
-            responder.encode(&finish(&broker, &peer, response))
-        }))),
-    }
+    let (broker, peer) = (context.broker.clone(), context.peer.clone());
+    context.respond_later(async move { Ok(finish(&broker, &peer, group_reply::wait(reply).await?).await) })
 }
 
 /// Why one of the topology's topics cannot be.
@@ -76,7 +73,7 @@ fn topics<'t>(subtopology: &'t Subtopology<'_>) -> impl Iterator<Item = &'t str>
 }
 
 /// The answer. The topics that are missing are created meanwhile; a later heartbeat finds them.
-fn finish(
+async fn finish(
     broker: &Arc<Broker>,
     peer: &Peer,
     response: GroupResponse,
@@ -85,25 +82,37 @@ fn finish(
         unreachable!("a heartbeat is answered as one")
     };
     let (mut response, missing) = *answer;
-    let names = missing.iter().map(|topic| &*topic.name);
-    let refused: Vec<_> =
-        names.filter(|name| !broker.may_create(peer, ApiKey::StreamsGroupHeartbeat, name)).collect();
-    if !refused.is_empty() {
+    if !missing.is_empty()
+        && let Err(detail) = create(broker, peer, missing).await
+    {
         let statuses = response.status.get_or_insert_default();
         statuses.retain(|status| status.status_code != MISSING_INTERNAL_TOPICS);
-        let detail =
-            format!("Internal topics are missing, and need the right CREATE: {}.", refused.join(", "));
         statuses.push(Status { status_code: MISSING_INTERNAL_TOPICS, status_detail: detail.into() });
-    } else if !missing.is_empty() {
-        create(broker, missing);
     }
     response
 }
 
-fn create(broker: &Arc<Broker>, missing: Vec<CreatableTopic<'static>>) {
-    let asked = Arc::clone(broker);
+/// Begins to create internal topics. The error is the text for the member; the next heartbeat tries again.
+async fn create(
+    broker: &Arc<Broker>,
+    peer: &Peer,
+    missing: Vec<CreatableTopic<'static>>,
+) -> Result<(), String> {
+    let names = missing.iter().map(|topic| &*topic.name);
+    let refused: Vec<_> =
+        names.filter(|name| !broker.may_create(peer, ApiKey::StreamsGroupHeartbeat, name)).collect();
+    if !refused.is_empty() {
+        return Err(format!(
+            "Internal topics are missing, and need the right CREATE: {}.",
+            refused.join(", ")
+        ));
+    }
+    let (asked, (sender, failures)) = (Arc::clone(broker), oneshot::channel());
     broker.environment().spawn(Place::Control, move || async move {
-        // What cannot be created is in the log, and the next heartbeat tries again.
-        drop(asked.create_topics(missing).await);
+        drop(sender.send(asked.create_topics(missing).await));
     });
+    let Ok(Ok(failures)) = tokio::time::timeout(REFUSAL_WAIT, failures).await else { return Ok(()) };
+    failures
+        .first()
+        .map_or(Ok(()), |(name, reason)| Err(format!("Internal topic {name} cannot be created: {reason}")))
 }

@@ -5,7 +5,10 @@ use klamm_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
 use klamm_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
-use klamm_protocol::messages::{FindCoordinatorRequest, OffsetCommitRequest, OffsetFetchRequest};
+use klamm_protocol::messages::streams_group_heartbeat_request::{Subtopology, TopicInfo};
+use klamm_protocol::messages::{
+    FindCoordinatorRequest, OffsetCommitRequest, OffsetFetchRequest, StreamsGroupHeartbeatRequest,
+};
 
 use crate::cluster::{Cluster, eventually};
 use crate::replicated::Replicated;
@@ -66,4 +69,30 @@ fn committed_offsets_outlive_their_coordinator() {
         replicated.cluster.start_all(&[old]);
         replicated.settles();
     }
+}
+
+#[test]
+fn a_streams_member_learns_why_its_internal_topic_is_not_created() {
+    let cluster = Replicated::new("1").cluster;
+    let mut request = StreamsGroupHeartbeatRequest {
+        group_id: "g".into(),
+        member_id: "m".into(),
+        rebalance_timeout_ms: 60_000,
+        active_tasks: Some(Vec::new()),
+        standby_tasks: Some(Vec::new()),
+        warmup_tasks: Some(Vec::new()),
+        ..Default::default()
+    };
+    let changelog = TopicInfo { name: "g-changelog".into(), replication_factor: 4, ..Default::default() };
+    request.topology.get_or_insert_default().subtopologies.push(Subtopology {
+        subtopology_id: "0".into(),
+        source_topics: vec!["t".into()],
+        state_changelog_topics: vec![changelog],
+        ..Default::default()
+    });
+    eventually("there is a coordinator", || coordinator(&cluster, 1) > 0);
+    eventually("the status names the cause", || {
+        let statuses = cluster.ask(1, &request, 0).status.unwrap_or_default();
+        statuses.iter().any(|status| status.status_detail.contains("INVALID_REPLICATION_FACTOR"))
+    });
 }
