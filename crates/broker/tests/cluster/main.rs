@@ -11,3 +11,4 @@ mod replicated;
 mod replication;
 mod settings;
 mod throttles;
+mod transactions;
