@@ -24,9 +24,23 @@ impl Draft<'_> {
         owned: Owned<'_>,
         has_resubscribed: bool,
     ) -> Result<(), Refusal> {
-        let Some(member) = self.state.members.get(member_id) else { return Ok(()) };
+        if let Some(next) = self.next_step(surroundings, member_id, owned, has_resubscribed)? {
+            self.write(record::current(self.group_id, &next));
+        }
+        Ok(())
+    }
+
+    /// Returns the member after that step; `None` if it stays as it is.
+    pub(super) fn next_step(
+        &self,
+        surroundings: &Surroundings<'_>,
+        member_id: &str,
+        owned: Owned<'_>,
+        has_resubscribed: bool,
+    ) -> Result<Option<Member>, Refusal> {
+        let Some(member) = self.state.members.get(member_id) else { return Ok(None) };
         if !has_resubscribed && member.has_reached(self.state.assignment_epoch) {
-            return Ok(());
+            return Ok(None);
         }
         let step = Step {
             state: &self.state,
@@ -35,11 +49,7 @@ impl Draft<'_> {
             target: &self.state.target(member_id),
             owned,
         };
-        let next = step.next(has_resubscribed)?;
-        if next != **member {
-            self.write(record::current(self.group_id, &next));
-        }
-        Ok(())
+        Ok(Some(step.next(has_resubscribed)?).filter(|next| *next != **member))
     }
 }
 

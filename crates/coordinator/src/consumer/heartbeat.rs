@@ -112,8 +112,12 @@ impl Draft<'_> {
             self.advance_epoch(surroundings.cluster, change.needs_assignment());
         }
         self.assign_if_due(surroundings);
-        self.reconcile(surroundings, &member_id, owned.as_ref(), change.has_resubscribed())?;
-        let response = self.answer(surroundings, request, &member_id, &member.assigned);
+        let next = self.next_step(surroundings, &member_id, owned.as_ref(), change.has_resubscribed())?;
+        // Nothing reads the draft after this record. Leaving it unapplied spares most heartbeats of a
+        // rebalance their copy of the group.
+        self.records.extend(next.iter().map(|next| record::current(self.group_id, next)));
+        let now = next.as_ref().unwrap_or_else(|| self.state.members.get(&member_id).unwrap_or(&member));
+        let response = self.answer(surroundings, request, now, &member.assigned);
         Ok(Beat { member_id, response, refresh, epoch: self.state.epoch, records: self.records })
     }
 
@@ -198,21 +202,19 @@ impl Draft<'_> {
         &self,
         surroundings: &Surroundings<'_>,
         request: &ConsumerGroupHeartbeatRequest<'_>,
-        member_id: &Arc<str>,
+        member: &Member,
         assigned_before: &EpochedPartitions,
     ) -> ConsumerGroupHeartbeatResponse<'static> {
         let is_subscribing =
             request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some();
         let is_full =
             request.rebalance_timeout_ms != -1 && is_subscribing && request.topic_partitions.is_some();
-        let member = self.state.members.get(member_id);
-        let assigned = member.map(|member| &member.assigned);
-        let is_told = is_full || request.member_epoch == JOINING_EPOCH || assigned != Some(assigned_before);
+        let is_told = is_full || request.member_epoch == JOINING_EPOCH || member.assigned != *assigned_before;
         ConsumerGroupHeartbeatResponse {
-            member_id: Some(member_id.to_string().into()),
-            member_epoch: member.map_or(0, |member| member.epoch),
+            member_id: Some(member.id.to_string().into()),
+            member_epoch: member.epoch,
             heartbeat_interval_ms: surroundings.heartbeat_interval_ms(self.group_id) as i32,
-            assignment: assigned.filter(|_| is_told).map(assignment_of),
+            assignment: is_told.then(|| assignment_of(&member.assigned)),
             ..ConsumerGroupHeartbeatResponse::default()
         }
     }
