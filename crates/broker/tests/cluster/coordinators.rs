@@ -92,7 +92,7 @@ fn a_streams_member_learns_why_its_internal_topic_is_not_created() {
     });
     eventually("there is a coordinator", || coordinator(&cluster, 1) > 0);
     eventually("the status names the cause", || {
-        let statuses = cluster.ask(1, &request, 0).status.unwrap_or_default();
+        let statuses = cluster.ask(coordinator(&cluster, 1), &request, 0).status.unwrap_or_default();
         statuses.iter().any(|status| status.status_detail.contains("INVALID_REPLICATION_FACTOR"))
     });
 }
