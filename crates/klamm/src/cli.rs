@@ -8,6 +8,7 @@ use crate::cert::CertCommand;
 use crate::cluster::ClusterCommand;
 use crate::completions::{CompleteNames, Completions};
 use crate::config::ConfigCommand;
+use crate::connect::Connect;
 use crate::consume::Consume;
 use crate::format::Format;
 use crate::group::GroupCommand;
@@ -61,6 +62,7 @@ pub(crate) enum Command {
     Topic(TopicCommand),
     Produce(Produce),
     Consume(Consume),
+    Connect(Connect),
     #[command(subcommand)]
     Group(GroupCommand),
     #[command(subcommand)]

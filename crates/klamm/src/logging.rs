@@ -7,6 +7,9 @@ use klamm_broker::LogLevel;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
 
+type SetFilter = Box<dyn Fn(&str) + Send + Sync>;
+
+static SET_FILTER: OnceLock<SetFilter> = OnceLock::new();
 static LEVEL: OnceLock<Arc<LogLevel>> = OnceLock::new();
 
 /// `RUST_LOG` decides where it is set, otherwise the number of `--verbose`.
@@ -21,14 +24,23 @@ pub(crate) fn start(verbose: u8) {
         .with_filter_reloading();
     let filter = log.reload_handle();
     log.init();
-    LEVEL.get_or_init(|| {
-        let change = move |level: LevelFilter| {
-            if let Err(error) = filter.reload(with_audit(level)) {
-                tracing::error!("cannot change the log level: {error}");
+    SET_FILTER.get_or_init(|| {
+        Box::new(move |directives| {
+            if let Err(error) = filter.reload(EnvFilter::new(directives)) {
+                tracing::error!("the level of the log does not change: {error}");
             }
-        };
-        Arc::new(LogLevel::new(level, change))
+        })
     });
+    LEVEL.get_or_init(|| {
+        Arc::new(LogLevel::new(LevelFilter::current(), |level| set_filter(&level.to_string())))
+    });
+}
+
+/// Replaces the log's filter with directives in the syntax of `RUST_LOG`.
+pub(crate) fn set_filter(directives: &str) {
+    if let Some(set) = SET_FILTER.get() {
+        set(directives);
+    }
 }
 
 /// The level of the log, for those who may change it while a node runs.

@@ -14,6 +14,7 @@ mod cli;
 mod cluster;
 mod completions;
 mod config;
+mod connect;
 mod connection;
 mod consume;
 mod count;
@@ -82,6 +83,7 @@ fn run(command: &Command, verbose: u8) -> Result<(), Failure> {
         Command::Topic(command) => block_on(noting_delay(command.run())),
         Command::Produce(command) => block_on(command.run()),
         Command::Consume(command) => block_on(command.run()),
+        Command::Connect(command) => command.run(),
         Command::Group(command) => block_on(noting_delay(command.run())),
         Command::Streams(command) => block_on(noting_delay(command.run())),
         Command::Transaction(command) => block_on(noting_delay(command.run())),

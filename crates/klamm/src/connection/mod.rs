@@ -32,7 +32,7 @@ pub(crate) struct Connection {
 }
 
 /// Names brokers where neither the command line nor a file does.
-const BOOTSTRAP_VARIABLE: &str = "KLAMM_BOOTSTRAP";
+pub(crate) const BOOTSTRAP_VARIABLE: &str = "KLAMM_BOOTSTRAP";
 const DEFAULT_BOOTSTRAP: &str = "127.0.0.1:9092";
 /// The port of a broker that is named without one.
 const DEFAULT_PORT: u16 = 9092;
@@ -136,7 +136,7 @@ fn pairs(properties: &Properties) -> impl Iterator<Item = (&str, &str)> {
 }
 
 /// The same servers, those without a port with Kafka's usual one.
-fn with_ports(servers: &str) -> String {
+pub(crate) fn with_ports(servers: &str) -> String {
     let has_port = |server: &str| server.rsplit_once(']').map_or(server, |(_, port)| port).contains(':');
     let server = |server: &str| match server.trim() {
         server if server.is_empty() || has_port(server) => server.to_owned(),

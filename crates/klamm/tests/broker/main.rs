@@ -2,6 +2,7 @@
 
 #[path = "../binary/mod.rs"]
 mod binary;
+mod connect;
 mod groups;
 mod registry;
 mod released;

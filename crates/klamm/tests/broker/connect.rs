@@ -1,0 +1,87 @@
+//! The way through docs/connect.md: a worker, and the commands that manage its connectors.
+
+use std::fs;
+use std::io::{BufRead, BufReader};
+use std::process::{Child, Stdio};
+use std::time::{Duration, Instant};
+
+use crate::Broker;
+use crate::binary::{Run, command};
+
+/// A running worker, killed when dropped.
+struct Worker {
+    process: Child,
+    url: String,
+}
+
+impl Worker {
+    fn start(broker: &Broker, arguments: &[&str]) -> Self {
+        let own = ["-b", &broker.address, "--listen", "127.0.0.1:0", "--set", "offset.storage.partitions=1"];
+        let mut process =
+            command(&[&["connect"], arguments, &own].concat()).stderr(Stdio::piped()).spawn().unwrap();
+        let mut lines = BufReader::new(process.stderr.as_mut().unwrap()).lines().map_while(Result::ok);
+        let ready = lines.find(|line| line.contains(" is ready on ")).expect("it becomes ready");
+        Self { url: ready.split(' ').find(|word| word.starts_with("http")).unwrap().to_owned(), process }
+    }
+
+    fn ask(&self, line: &str) -> Run {
+        command(&["connect"])
+            .args(line.split(' '))
+            .env("KLAMM_CONNECT_URL", &self.url)
+            .output()
+            .unwrap()
+            .into()
+    }
+
+    fn wait_for(&self, line: &str, text: &str) {
+        let deadline = Instant::now() + Duration::from_secs(60);
+        while !self.ask(line).out.contains(text) {
+            assert!(Instant::now() < deadline, "{line} never printed {text}: {}", self.ask(line).err);
+            std::thread::sleep(Duration::from_millis(50));
+        }
+    }
+}
+
+impl Drop for Worker {
+    fn drop(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
+
+#[test]
+fn connectors_are_run_from_files_and_managed_by_commands() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = |name: &str| folder.path().join(name).display().to_string();
+    let broker = Broker::start(&folder.path().join("data"));
+    fs::write(path("in"), "a\nb\n").unwrap();
+    let source = path("lines.properties");
+    fs::write(&source, format!("connector.class=FileStreamSource\nfile={}\ntopic=t\n", path("in"))).unwrap();
+    let _standalone = Worker::start(
+        &broker,
+        &["run", &source, "-s", &format!("offset.storage.file.filename={}", path("offsets"))],
+    );
+
+    let worker = Worker::start(&broker, &["-s", "offset.flush.interval.ms=100"]);
+    assert!(!worker.ask("plugins").out.to_lowercase().contains("exec"));
+    let invalid = worker.ask(&format!("validate {source} -s tasks.max=0"));
+    assert!(
+        invalid.code == 1 && invalid.err.contains("connector lines, setting tasks.max"),
+        "{}",
+        invalid.err
+    );
+    let create =
+        format!("create -s name=c -s connector.class=FileStreamSink -s topics=t -s file={}", path("no/out"));
+    assert_eq!(worker.ask(&create).out, "created connector c\n");
+    worker.wait_for("list", "Couldn't find or create file");
+    worker.wait_for(&format!("edit c --set file={}", path("out")), "changed");
+    worker.wait_for("offsets c", r#"{"kafka_offset":2}"#);
+    assert!(worker.ask("offsets c --reset").err.contains("STOPPED"));
+    for line in ["stop c", "offsets c --reset", "resume c"] {
+        assert_eq!(worker.ask(line).err, "");
+    }
+    worker.wait_for("offsets c", r#"{"kafka_offset":2}"#);
+    assert_eq!(fs::read_to_string(path("out")).unwrap(), "a\nb\na\nb\n");
+    assert_eq!(worker.ask("delete c").out, "deleted connector c\n");
+    assert_eq!(worker.ask("describe c").err, "klamm: Connector c not found\n");
+}
