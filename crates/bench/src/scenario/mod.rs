@@ -2,6 +2,7 @@
 
 mod cluster;
 mod cold_reader;
+mod connect;
 mod connections;
 mod end_to_end;
 mod fetch;
@@ -133,6 +134,7 @@ pub(crate) fn all() -> Vec<Scenario> {
     all.push(tls::scenario());
     all.extend([start::scenario(), memory::scenario(), connections::scenario(), partitions::scenario()]);
     all.extend(streams::scenarios());
+    all.push(connect::scenario());
     all.extend(cluster::scenarios());
     all
 }
