@@ -61,11 +61,13 @@ impl Topic {
         self.replayed.borrow().clone()
     }
 
-    /// Waits until all that is committed now has been applied.
+    /// Waits until all that is committed now has been applied. Never returns if the replay has ended.
     pub(super) async fn catch_up(&self) -> Result<(), AdminError> {
         let latest = [(TopicPartition::new(self.name.as_str(), 0), OffsetSpec::Latest)].into();
         let listed = self.producer.admin().list_offsets(&latest, IsolationLevel::ReadUncommitted).await?;
-        self.reach(only(&self.name, listed)?.offset.unwrap_or_default()).await;
+        if self.reach(only(&self.name, listed)?.offset.unwrap_or_default()).await.is_err() {
+            std::future::pending().await
+        }
         Ok(())
     }
 
@@ -86,7 +88,7 @@ impl Topic {
         }
         for delivery in deliveries {
             match delivery.await.map(|delivered| delivered.offset) {
-                Ok(Some(offset)) => self.reach(offset + 1).await,
+                Ok(Some(offset)) => self.reach(offset + 1).await.map_err(failed)?,
                 Ok(None) => self.catch_up().await.map_err(|error| failed(error.to_string()))?,
                 Err(DeliveryError::Refused { code: ErrorCode::MESSAGE_TOO_LARGE, .. }) => {
                     return Err(too_large());
@@ -97,11 +99,10 @@ impl Topic {
         Ok(())
     }
 
-    /// Never returns if the replay has failed; the node ends then.
-    async fn reach(&self, offset: i64) {
-        if self.replayed.clone().wait_for(|replayed| replayed.next_offset >= offset).await.is_err() {
-            std::future::pending().await
-        }
+    async fn reach(&self, offset: i64) -> Result<(), String> {
+        let reached =
+            self.replayed.clone().wait_for(|replayed| replayed.next_offset >= offset).await.map(drop);
+        reached.map_err(|_| "the node is stopping".to_owned())
     }
 }
 
