@@ -1,7 +1,7 @@
 //! Writes values with one schema. The registry is asked once, when the serializer is made.
 
 use prost_reflect::prost::Message;
-use prost_reflect::{DynamicMessage, MessageDescriptor};
+use prost_reflect::{Cardinality, DynamicMessage, MessageDescriptor, ReflectMessage};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -92,9 +92,27 @@ impl Serializer {
             Codec::Protobuf(of) => {
                 let message = DynamicMessage::deserialize(of.clone(), value)
                     .map_err(|error| unfit(error.to_string()))?;
+                check_required(&message).map_err(unfit)?;
                 out.extend(message.encode_to_vec());
             }
         }
         Ok(out)
     }
+}
+
+/// prost writes a proto2 message without its required fields, which consumers in Java then cannot parse.
+fn check_required(message: &DynamicMessage) -> Result<(), String> {
+    for field in message.descriptor().fields() {
+        if field.cardinality() == Cardinality::Required && !message.has_field(&field) {
+            return Err(format!("the required field {} is missing", field.full_name()));
+        }
+    }
+    message.fields().try_for_each(|(_, value)| {
+        let items = value
+            .as_list()
+            .into_iter()
+            .flatten()
+            .chain(value.as_map().into_iter().flat_map(|map| map.values()));
+        items.chain([value]).filter_map(prost_reflect::Value::as_message).try_for_each(check_required)
+    })
 }

@@ -69,6 +69,13 @@ async fn protobuf() {
 }
 
 #[tokio::test]
+async fn protobuf_with_required_fields() {
+    let schema =
+        Schema::new(SchemaType::Protobuf, "message A { required int32 id = 1; repeated A more = 2; }");
+    check(schema, json!({"id": 0, "more": []}), &[(json!({"id": 1, "more": [{}]}), "A.id is missing")]).await;
+}
+
+#[tokio::test]
 async fn json_schema() {
     let bad = [
         (json!({"id": 0}), "id: 0 violates minimum 1"),
