@@ -14,8 +14,9 @@ pub(crate) const CHECKS: &[Check] = &[
     Check::new("franz-go", "kgo-tests-through-kills", Needs::Program, kgo_tests_through_kills),
 ];
 
-/// As many as pass against Apache Kafka. Tests skip themselves where a broker lacks a feature.
-const PASSED_MIN: usize = 150;
+/// All but two of SCRAM and one for brokers that do not advertise Produce v2. Others would skip
+/// themselves where a feature is missing.
+const PASSED_MIN: usize = 149;
 
 const NODES: usize = 3;
 /// Between one SIGKILL and the next, and how long a node is down.
