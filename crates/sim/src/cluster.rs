@@ -296,7 +296,7 @@ impl Cluster {
         if crash == Crash::Power && !self.is_durable && self.nodes.len() == 1 {
             self.checks.forgive_losses();
         }
-        self.checks.process_ended(index);
+        self.checks.process_ended(index, &self.nodes[index].machine.disk);
     }
 
     /// A machine will go down after so many operations of its disk.

@@ -20,13 +20,15 @@ mod run;
 mod schedule;
 mod shape;
 mod shrink;
+mod suite;
 mod trace;
 mod workload;
 
 pub use check::Counts;
 pub use plants::Plant;
 pub use run::{Outcome, Scenario, simulate};
-pub use schedule::Without;
+pub use schedule::{Focus, Without};
 pub use shape::Shape;
 pub use shrink::shrunk;
+pub use suite::Suite;
 pub use trace::Recorded;

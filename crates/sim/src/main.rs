@@ -1,14 +1,18 @@
 //! `klamm-sim`: runs simulations, and shows the history of those that fail.
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a program that prints what it found")]
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::Parser;
-use klamm_sim::{Outcome, Plant, Scenario, Shape, Without, plants, shrunk, simulate};
+use klamm_sim::{Focus, Outcome, Plant, Scenario, Shape, Suite, Without, plants, shrunk, simulate};
+use parking_lot::Mutex;
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Simulates a cluster with its clients and misfortunes, once for each seed.
 #[derive(Parser)]
@@ -19,9 +23,15 @@ struct Arguments {
     /// The one seed to run.
     #[arg(long)]
     seed: Option<u64>,
-    /// Which nodes there are.
-    #[arg(long, value_enum, default_value = "one")]
-    nodes: Shape,
+    /// Which nodes there are. Without it there is one, or as many as a planted bug needs.
+    #[arg(long, value_enum)]
+    nodes: Option<Shape>,
+    /// Which clients there are. Without it the suites take turns by seed.
+    #[arg(long, value_enum)]
+    suite: Option<Suite>,
+    /// Which misfortunes there are. Without it the seed chooses.
+    #[arg(long, value_enum)]
+    focus: Option<Focus>,
     /// Print the history with every detail.
     #[arg(long)]
     trace: bool,
@@ -64,16 +74,17 @@ fn parse_plant(name: &str) -> Result<Plant, String> {
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let is_fine = if arguments.list_plants {
-        plants::ALL.iter().for_each(|(_, name, about)| println!("{name:<28}{about}"));
+        plants::ALL.iter().for_each(|bug| println!("{:<28}{}", bug.name, bug.about));
         true
     } else if arguments.plants {
-        let is_cluster = arguments.nodes != Shape::One;
-        let fitting = plants::ALL.iter().filter(|(plant, ..)| plant.needs_cluster() == is_cluster);
-        let found = fitting.map(|(plant, name, _)| find(&arguments, *plant, name));
+        let fits = |shape| arguments.nodes.is_none_or(|nodes| (nodes == Shape::One) == (shape == Shape::One));
+        let fitting = plants::ALL.iter().filter(|bug| fits(bug.shape));
+        let fitting = fitting.filter(|bug| arguments.suite.is_none_or(|suite| suite == bug.suite));
+        let found = fitting.map(|bug| find(&arguments, bug.plant));
         // All are looked for, also behind one that is not found.
         found.collect::<Vec<bool>>().into_iter().all(|is_found| is_found)
     } else if let Some(plant) = arguments.plant {
-        find(&arguments, plant, "it")
+        find(&arguments, plant)
     } else {
         run_clean(&arguments)
     };
@@ -89,20 +100,32 @@ impl Arguments {
         let number_set = |numbers: &[usize]| numbers.iter().copied().collect::<BTreeSet<_>>();
         let without =
             Without { steps: number_set(&self.without_steps), clients: number_set(&self.without_clients) };
-        Scenario { seed, shape: self.nodes, plant, without, has_details: self.trace }
+        let bug = plant.map(Plant::description);
+        let suite = self.suite.or(bug.map(|bug| bug.suite)).unwrap_or_else(|| Suite::of_seed(seed));
+        let focus = self.focus.or(bug.map(|bug| bug.focus)).unwrap_or_else(|| Focus::of_seed(seed));
+        let shape = self.nodes.or(bug.map(|bug| bug.shape)).unwrap_or(Shape::One);
+        Scenario { seed, shape, suite, focus, plant, without, has_details: self.trace }
     }
 }
 
-/// Looks for a planted bug with one seed after the other.
-fn find(arguments: &Arguments, plant: Plant, name: &str) -> bool {
-    let began = Instant::now();
+/// Looks for a planted bug with one seed after the other. A seed counts only if it passes without the bug.
+fn find(arguments: &Arguments, plant: Plant) -> bool {
+    let (began, name) = (Instant::now(), plant.description().name);
+    let findings = Mutex::new(BTreeMap::new());
+    let violation = |scenario: &Scenario| simulate(scenario).recorded.violations.into_iter().next();
     let failed = run_all(arguments, true, |seed| {
-        let outcome = simulate(&arguments.scenario(seed, Some(plant)));
-        outcome.recorded.violations.is_empty()
+        let scenario = arguments.scenario(seed, Some(plant));
+        let found =
+            violation(&scenario).filter(|_| violation(&Scenario { plant: None, ..scenario }).is_none());
+        let Some(found) = found else { return true };
+        findings.lock().insert(seed, found);
+        false
     });
     let seconds = began.elapsed().as_secs_f64();
     match failed {
-        Some(seed) => println!("{name:<28}found by seed {seed} after {seconds:.1} s"),
+        Some(seed) => {
+            println!("{name:<28}found by seed {seed} after {seconds:.1} s: {:.120}", findings.lock()[&seed])
+        }
         None => println!("{name:<28}NOT FOUND by {:?}, {seconds:.1} s", arguments.seeds()),
     }
     failed.is_some()
@@ -151,7 +174,7 @@ fn run(arguments: &Arguments, seed: u64) -> bool {
         outcome.recorded.history.iter().for_each(|line| println!("{line}"));
     }
     if arguments.seed.is_some() || !is_fine {
-        report(seed, &outcome);
+        report(&scenario, &outcome);
     }
     if !is_fine {
         explain(&scenario, Duration::from_secs(arguments.shrink_seconds));
@@ -159,10 +182,10 @@ fn run(arguments: &Arguments, seed: u64) -> bool {
     is_fine && (!arguments.twice || repeats(&scenario, &outcome))
 }
 
-fn report(seed: u64, outcome: &Outcome) {
+fn report(Scenario { seed, suite, focus, .. }: &Scenario, outcome: &Outcome) {
     let Outcome { recorded, counts, virtual_ms, .. } = outcome;
     println!(
-        "seed {seed}: trace {:016x} of {} entries, {virtual_ms} ms, {counts:?}",
+        "seed {seed} ({suite:?}, {focus:?}): trace {:016x} of {} entries, {virtual_ms} ms, {counts:?}",
         recorded.hash, recorded.entries
     );
     recorded.violations.iter().take(2).for_each(|violation| println!("  {violation}"));
@@ -177,8 +200,9 @@ fn explain(scenario: &Scenario, patience: Duration) {
     let Without { steps, clients } = &shortest.without;
     let list =
         |numbers: &BTreeSet<usize>| numbers.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
-    let mut text =
-        format!("  shortest: --nodes {:?} --seed {}", shortest.shape, shortest.seed).to_lowercase();
+    let Scenario { shape, suite, focus, seed, .. } = shortest;
+    let mut text = format!("  shortest: --nodes {shape:?} --suite {suite:?} --focus {focus:?} --seed {seed}")
+        .to_lowercase();
     if !steps.is_empty() {
         text += &format!(" --without-steps {}", list(steps));
     }

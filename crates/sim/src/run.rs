@@ -17,8 +17,9 @@ use crate::panics;
 use crate::plants::{Plant, Plants};
 use crate::process::DISK_DELAY_MS_MAX;
 use crate::random::Dice;
-use crate::schedule::{Misfortune, Schedule, Without};
+use crate::schedule::{Focus, Misfortune, Schedule, Without};
 use crate::shape::{LOG_DIRS, Layout, Shape, broker_address};
+use crate::suite::Suite;
 use crate::trace::{Recorded, Trace};
 use crate::workload::{self, Workload};
 
@@ -29,6 +30,10 @@ pub struct Scenario {
     pub seed: u64,
     /// The cluster.
     pub shape: Shape,
+    /// The clients.
+    pub suite: Suite,
+    /// The misfortunes.
+    pub focus: Focus,
     /// The planted bug.
     pub plant: Option<Plant>,
     /// What is left out of what the seed says.
@@ -84,18 +89,18 @@ struct Run {
 
 impl Run {
     fn new(scenario: &Scenario) -> Self {
-        let Scenario { seed, shape, plant, without, has_details } = scenario.clone();
+        let Scenario { seed, shape, suite, focus, plant, without, has_details } = scenario.clone();
         let trace = Trace::new(has_details);
         let checks = Checks::new(trace.clone());
         let dice = Dice::new(seed, "misfortunes");
         let plants = Plants::new(plant, Dice::new(seed, "plants"));
         let tap = Tap::new(checks.clone(), plants.clone());
         let net = Net::new(Dice::new(seed, "network"), trace.clone(), tap);
-        let is_durable = dice.percent(60);
-        let schedule = Schedule::draw(&dice, shape.nodes(), is_durable);
+        let is_durable = dice.percent(focus.durable_percent());
+        let schedule = Schedule::draw(&dice, scenario, is_durable);
         let has_dynamic_voters = shape != Shape::One && Dice::new(seed, "quorum").percent(50);
         let layout = Layout { shape, has_dynamic_voters, is_durable };
-        let workload = Workload::new(seed, layout, net.clone(), checks.clone(), trace.clone());
+        let workload = Workload::new(seed, suite, layout, net.clone(), checks.clone(), trace.clone());
         let machine = |node| machine(seed, layout, node, is_durable, &net, &trace, &plants);
         let machines = (0..shape.nodes()).map(machine).collect();
         let cluster = Cluster::new(machines, net.clone(), checks.clone(), trace.clone(), dice, is_durable);
@@ -103,6 +108,7 @@ impl Run {
     }
 
     async fn whole(mut self) -> Outcome {
+        let _logs = self.trace.capture_logs();
         self.trace.note(format_args!("flushing before answers: {}", self.is_durable));
         if let Err(reason) = self.play().await {
             self.trace.violation(reason);
@@ -129,17 +135,23 @@ impl Run {
             spawn_local(look(self.checks.clone()));
         }
         self.cluster.start_all().await?;
-        workload::create_topics(&self.workload).await?;
+        self.workload.prepare().await?;
         let clients = self.workload.start(&self.without.clients);
         self.cluster.set_fair(false);
         self.cluster.expect_failures(self.schedule.has_disk_faults());
         self.misfortunes().await?;
+        if self.trace.is_violated() {
+            return Ok(());
+        }
+        // Transactions time out by the wall clock, as in Kafka: no clock may stay behind the start of one.
+        self.cluster.machines().for_each(|machine| machine.clock.jump(self.schedule.clock_jumps_ms()));
         match self.schedule.ends_gently {
             true => self.calm_down().await?,
             false => self.recover().await?,
         }
         self.workload.stop();
         self.end_of(clients).await?;
+        self.workload.catch_up().await?;
         self.audit().await
     }
 
@@ -265,10 +277,7 @@ impl Run {
             if self.trace.is_violated() {
                 return Ok(());
             }
-            workload::wait_for_sync(&self.workload).await?;
-            if !workload::audit(&self.workload).await {
-                return Err("not everything can be read".to_owned());
-            }
+            self.workload.audit().await?;
             self.cluster.stop_all().await?;
             self.cluster.machines().for_each(Machine::verify);
             self.compare_replicas()?;
@@ -284,10 +293,10 @@ impl Run {
         for partition in workload::partitions() {
             self.compare(&partition.to_string(), true)?;
         }
-        for internal in ["__cluster_metadata-0", "__consumer_offsets-0", "__consumer_offsets-1"] {
-            self.compare(internal, false)?;
+        for topic in ["__consumer_offsets", "__transaction_state", "__share_group_state"] {
+            (0..2).try_for_each(|index| self.compare(&format!("{topic}-{index}"), false))?;
         }
-        Ok(())
+        self.compare("__cluster_metadata-0", false)
     }
 
     fn compare(&self, folder: &str, are_in_sync: bool) -> Result<(), String> {

@@ -8,6 +8,8 @@ use klamm_log::disk::simulated::{Crash, Operation};
 
 use crate::network::{Cut, Party, Weather};
 use crate::random::Dice;
+use crate::run::Scenario;
+use crate::suite::Suite;
 
 /// Something that goes wrong, or an end of it.
 #[derive(Clone, Debug)]
@@ -40,6 +42,73 @@ pub(crate) enum Misfortune {
     Blocked(Vec<(Party, Party)>),
     /// Disks and network are well again.
     Heal,
+}
+
+/// Which misfortunes a run has. Some bugs need several of one kind in a row, which an even mix rarely gives.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum Focus {
+    /// All kinds.
+    Mixed,
+    /// Power losses of nodes that flush.
+    Power,
+    /// A power loss of a node that does not flush, and restarts.
+    Unflushed,
+    /// Leaders change on a slow network: kills, pauses and partitions.
+    Failover,
+    /// One node is cut off from the others for long, and goes on answering clients from what it knew.
+    Deposed,
+}
+
+impl Focus {
+    /// Returns the focus of a seed when none is asked for.
+    pub fn of_seed(seed: u64) -> Self {
+        use Focus::*;
+        *Dice::new(seed, "focus")
+            .pick(&[Mixed, Mixed, Mixed, Mixed, Power, Unflushed, Failover, Failover, Deposed])
+    }
+
+    /// Returns in how many of a hundred runs the nodes flush before they answer.
+    pub(crate) fn durable_percent(self) -> u64 {
+        match self {
+            Self::Mixed | Self::Failover | Self::Deposed => 60,
+            Self::Power => 100,
+            Self::Unflushed => 0,
+        }
+    }
+
+    /// Returns the kinds to draw from; one that stands twice is twice as likely.
+    fn kinds(self) -> &'static [Kind] {
+        use Kind::*;
+        match self {
+            Self::Mixed => &[
+                Kill, Kill, Power, Restart, Fall, Shortage, IoError, Clock, Cut, Cut, Weather, SlowDisk,
+                Pause, Heal, DiskFails, Block, Block, Block, Block,
+            ],
+            Self::Deposed => &[Cut, Cut, Pause, Clock],
+            Self::Power => &[Power, Power, Fall, SlowDisk],
+            Self::Unflushed => &[Power, Power, Fall, Weather, Block],
+            Self::Failover => &[Kill, Kill, Restart, Pause, Block, Block, Weather, Weather, Heal],
+        }
+    }
+}
+
+/// A kind of [`Misfortune`].
+#[derive(Clone, Copy)]
+enum Kind {
+    Kill,
+    Power,
+    Restart,
+    Fall,
+    Shortage,
+    IoError,
+    Clock,
+    Cut,
+    Weather,
+    SlowDisk,
+    Pause,
+    Heal,
+    DiskFails,
+    Block,
 }
 
 /// A misfortune and its time.
@@ -76,15 +145,26 @@ impl Schedule {
         self.steps.iter().any(|step| step.what.is_of_disk())
     }
 
-    /// Draws the schedule for so many nodes.
-    pub(crate) fn draw(dice: &Dice, nodes: usize, is_durable: bool) -> Self {
+    /// Returns the sum of all jumps of clocks, forward or back.
+    pub(crate) fn clock_jumps_ms(&self) -> i64 {
+        let jump =
+            |step: &Step| if let Misfortune::Clock { by_ms, .. } = step.what { by_ms.abs() } else { 0 };
+        self.steps.iter().map(jump).sum()
+    }
+
+    /// Draws the schedule of a run.
+    pub(crate) fn draw(dice: &Dice, scenario: &Scenario, is_durable: bool) -> Self {
+        let (nodes, focus) = (scenario.shape.nodes(), scenario.focus);
+        let may_lose_records = nodes == 1 && scenario.suite == Suite::Records;
         let promises_all = is_durable || nodes == 1;
-        let power_losses = (!promises_all && dice.percent(50)).then_some(1);
+        let power_losses = (!promises_all && (focus == Focus::Unflushed || dice.percent(50))).then_some(1);
         let has_disk_faults = power_losses.is_none();
-        let mut draw = Draw { dice, nodes, power_losses, is_durable, has_disk_faults };
-        let end_ms = dice.within(6_000..15_000);
+        let mut draw =
+            Draw { dice, nodes, focus, may_lose_records, power_losses, is_durable, has_disk_faults };
+        let is_deposing = focus == Focus::Deposed && nodes > 1;
+        let end_ms = dice.within(if is_deposing { 15_000..25_000 } else { 6_000..15_000 });
         let may_end_gently = nodes > 1 && (!has_disk_faults || dice.percent(50));
-        let (mut at_ms, mut steps) = (0, Vec::new());
+        let (mut at_ms, mut steps) = (0, Vec::from_iter(is_deposing.then(|| draw.isolation())));
         loop {
             at_ms += dice.within(50..2500);
             if at_ms >= end_ms {
@@ -107,6 +187,9 @@ impl Schedule {
 struct Draw<'d> {
     dice: &'d Dice,
     nodes: usize,
+    focus: Focus,
+    /// Whether the checks can forgive a single node the loss of what it has not flushed.
+    may_lose_records: bool,
     /// How many more nodes may lose their power where nothing is killed; none where that is not restricted.
     power_losses: Option<u32>,
     is_durable: bool,
@@ -116,39 +199,49 @@ struct Draw<'d> {
 
 impl Draw<'_> {
     fn misfortune(&mut self) -> Misfortune {
-        let kinds = if self.nodes > 1 { 19 } else { 14 };
         let dice = self.dice;
         let node = dice.below(self.nodes as u64) as usize;
-        let drawn = self.any_misfortune(node, dice.below(kinds));
+        let drawn = self.any_misfortune(node, *dice.pick(self.focus.kinds()));
         if drawn.is_of_disk() && !self.has_disk_faults { Misfortune::Heal } else { drawn }
     }
 
-    fn any_misfortune(&mut self, node: usize, kind: u64) -> Misfortune {
+    fn any_misfortune(&mut self, node: usize, kind: Kind) -> Misfortune {
         let dice = self.dice;
         match kind {
-            0 | 1 => self.crash(Crash::Process, node),
-            2 => self.crash(Crash::Power, node),
-            3 => Misfortune::Restart { node, down_ms: self.down_ms() },
-            4 => self.fall(node),
-            5 if dice.percent(40) => Misfortune::Descriptors { node, count: dice.within(12..40) },
-            5 => Misfortune::Full { node, bytes_left: dice.below(20_000) },
-            6 => io_error(dice, node),
-            7 => Misfortune::Clock { node, by_ms: dice.below(7_200_000) as i64 - 3_600_000 },
-            8 | 9 => {
+            Kind::DiskFails | Kind::Block if self.nodes == 1 => self.misfortune(),
+            Kind::Kill => self.crash(Crash::Process, node),
+            Kind::Power => self.crash(Crash::Power, node),
+            Kind::Restart => Misfortune::Restart { node, down_ms: self.down_ms() },
+            Kind::Fall => self.fall(node),
+            Kind::Shortage if dice.percent(40) => {
+                Misfortune::Descriptors { node, count: dice.within(12..40) }
+            }
+            Kind::Shortage => Misfortune::Full { node, bytes_left: dice.below(20_000) },
+            Kind::IoError => io_error(dice, node),
+            Kind::Clock => Misfortune::Clock { node, by_ms: dice.below(7_200_000) as i64 - 3_600_000 },
+            Kind::Cut => {
                 let how = *dice.pick(&[Cut::Reset, Cut::Deaf]);
                 Misfortune::Connections { how, one_of: dice.within(1..4) }
             }
-            10 => Misfortune::Weather(Weather {
+            Kind::Weather => Misfortune::Weather(Weather {
                 slow_percent: dice.below(60),
                 slow_ms_max: dice.within(1..400),
                 is_deaf: dice.percent(20),
             }),
-            11 => Misfortune::SlowDisk { node, delay_ms_max: dice.within(5..300) },
-            12 => Misfortune::Pause { node, for_ms: dice.within(100..3000) },
-            13 => Misfortune::Heal,
-            14 => Misfortune::DiskFails { node },
-            _ => Misfortune::Blocked(self.blocked()),
+            Kind::SlowDisk => Misfortune::SlowDisk { node, delay_ms_max: dice.within(5..300) },
+            Kind::Pause => Misfortune::Pause { node, for_ms: dice.within(100..3000) },
+            Kind::Heal => Misfortune::Heal,
+            Kind::DiskFails => Misfortune::DiskFails { node },
+            Kind::Block => Misfortune::Blocked(self.blocked()),
         }
+    }
+
+    /// One node loses all others. Clients reach both sides.
+    fn isolation(&self) -> Step {
+        let alone = Party::Node(self.dice.below(self.nodes as u64) as usize);
+        let others = (0..self.nodes).map(Party::Node).filter(|other| *other != alone);
+        let pairs = others.flat_map(|other| [(alone, other), (other, alone)]);
+        Step { at_ms: self.dice.within(1500..4000), what: Misfortune::Blocked(pairs.collect()) }
     }
 
     /// The same way closes and opens again and again.
@@ -192,7 +285,7 @@ impl Draw<'_> {
     /// Without flushing, what one of several nodes has lost is safe on the others once, as long as those go on: a broker that did not stop in
     /// order counts as one that may have lost its records, so where all did, one that has lost them may lead. Nobody has promised more.
     fn admitted(&mut self, wanted: Crash) -> Option<Crash> {
-        if self.is_durable || self.nodes == 1 {
+        if self.is_durable || self.may_lose_records {
             return Some(wanted);
         }
         let Some(left) = &mut self.power_losses else { return Some(Crash::Process) };
@@ -232,7 +325,14 @@ impl Draw<'_> {
 fn io_error(dice: &Dice, node: usize) -> Misfortune {
     let operations = [Operation::Write, Operation::Sync, Operation::Read, Operation::Open];
     let operation = *dice.pick(&operations);
-    let path = *dice.pick(&["topic-a", "topic-b", "__consumer_offsets", "checkpoint"]);
+    let path = *dice.pick(&[
+        "topic-a",
+        "topic-b",
+        "__consumer_offsets",
+        "__transaction_state",
+        "__share_group_state",
+        "checkpoint",
+    ]);
     Misfortune::IoError { node, operation, path }
 }
 

@@ -51,10 +51,12 @@ impl Shape {
         self.nodes().min(3)
     }
 
-    /// Where clients may begin.
-    pub(crate) fn bootstrap_servers(self) -> String {
-        let brokers: Vec<String> =
+    /// Where clients may begin, in an order that depends on `turn`.
+    pub(crate) fn bootstrap_servers(self, turn: u64) -> String {
+        let mut brokers: Vec<String> =
             (0..self.nodes()).filter(|node| self.is_broker(*node)).map(broker_address).collect();
+        let first = (turn % brokers.len() as u64) as usize;
+        brokers.rotate_left(first);
         brokers.join(",")
     }
 
@@ -81,9 +83,9 @@ impl Layout {
     /// A node's settings, `name=value`.
     pub(crate) fn settings(self, node: usize, is_flushing: bool) -> Vec<String> {
         let mut settings = common(is_flushing);
-        match self.shape {
-            Shape::One => settings.push("offsets.topic.replication.factor=1".to_owned()),
-            _ => settings.extend(self.cluster_settings(node)),
+        settings.extend(coordinator_settings(self.shape.replicas()));
+        if self.shape != Shape::One {
+            settings.extend(self.cluster_settings(node));
         }
         settings
     }
@@ -106,7 +108,6 @@ impl Layout {
             "controller.listener.names=CONTROLLER".to_owned(),
             "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT".to_owned(),
             self.quorum_setting(),
-            "offsets.topic.replication.factor=3".to_owned(),
             "default.replication.factor=3".to_owned(),
             "min.insync.replicas=2".to_owned(),
             "replica.lag.time.max.ms=3000".to_owned(),
@@ -181,9 +182,37 @@ pub(crate) fn node_named(name: &str) -> Option<usize> {
     name.strip_prefix("node ")?.parse().ok()
 }
 
+/// Small internal topics, and sessions that end several times within a run.
+fn coordinator_settings(replicas: usize) -> Vec<String> {
+    let mut settings = Vec::new();
+    for topic in ["offsets.topic", "transaction.state.log", "share.coordinator.state.topic"] {
+        settings.push(format!("{topic}.num.partitions=2"));
+        settings.push(format!("{topic}.replication.factor={replicas}"));
+        if topic != "offsets.topic" {
+            settings.push(format!("{topic}.min.isr={}", replicas.min(2)));
+        }
+    }
+    let times = [
+        "min.session.timeout.ms=2000",
+        "session.timeout.ms=2000",
+        "min.heartbeat.interval.ms=300",
+        "heartbeat.interval.ms=300",
+        "assignment.interval.ms=200",
+    ];
+    for kind in ["consumer", "share", "streams"] {
+        settings.extend(times.map(|time| format!("group.{kind}.{time}")));
+    }
+    settings
+}
+
 fn common(is_durable: bool) -> Vec<String> {
     let mut settings: Vec<String> = [
-        "offsets.topic.num.partitions=2",
+        "transaction.abort.timed.out.transaction.cleanup.interval.ms=500",
+        "group.share.min.record.lock.duration.ms=1000",
+        "group.share.record.lock.duration.ms=2000",
+        "group.share.max.delivery.count.limit=25",
+        "share.coordinator.snapshot.update.records.per.snapshot=20",
+        "group.streams.initial.rebalance.delay.ms=100",
         "group.initial.rebalance.delay.ms=100",
         "group.min.session.timeout.ms=1000",
         "num.recovery.threads.per.data.dir=1",

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use crate::run::{Outcome, Scenario, simulate};
-use crate::workload::CLIENT_COUNT;
+use crate::workload::client_count;
 
 /// The shortest scenario found in so much (real) time that fails as this one does, with its outcome. The scenario given must fail.
 pub fn shrunk(scenario: &Scenario, patience: Duration) -> (Scenario, Outcome) {
@@ -17,8 +17,9 @@ pub fn shrunk(scenario: &Scenario, patience: Duration) -> (Scenario, Outcome) {
         let before = search.best.without.clone();
         let steps: Vec<usize> = search.outcome.schedule.iter().map(|(number, _)| *number).collect();
         search.leave_out(&steps, |without| &mut without.steps);
-        let clients: Vec<usize> =
-            (0..CLIENT_COUNT).filter(|client| !search.best.without.clients.contains(client)).collect();
+        let clients: Vec<usize> = (0..client_count(scenario.suite))
+            .filter(|client| !search.best.without.clients.contains(client))
+            .collect();
         search.leave_out(&clients, |without| &mut without.clients);
         if search.best.without == before || search.is_late() {
             return (search.best, search.outcome);

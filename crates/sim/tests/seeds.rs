@@ -2,10 +2,19 @@
 
 use std::process::Command;
 
-use klamm_sim::{Outcome, Scenario, Shape, Without, simulate};
+use klamm_sim::{Focus, Outcome, Scenario, Shape, Suite, Without, simulate};
 
 fn scenario(seed: u64) -> Scenario {
-    Scenario { seed, shape: Shape::One, plant: None, without: Without::default(), has_details: false }
+    let (suite, focus) = (Suite::of_seed(seed), Focus::of_seed(seed));
+    Scenario {
+        seed,
+        suite,
+        focus,
+        shape: Shape::One,
+        plant: None,
+        without: Without::default(),
+        has_details: false,
+    }
 }
 
 fn run(seed: u64) -> Outcome {
@@ -13,8 +22,8 @@ fn run(seed: u64) -> Outcome {
     std::thread::spawn(move || simulate(&scenario(seed))).join().expect("a run that ends")
 }
 
-/// Seeds 7 and 66 parted when the order of wake-ups came from tokio's `watch` channels.
-const REPEATED: [u64; 5] = [3, 7, 34, 44, 66];
+/// One seed of each suite.
+const REPEATED: [u64; 5] = [10, 11, 12, 13, 14];
 
 #[test]
 fn a_seed_gives_the_same_trace_twice() {
@@ -52,14 +61,14 @@ fn nothing_goes_wrong_in_a_few_seeds() {
     for seed in 0..8 {
         let outcome = run(seed);
         assert!(outcome.recorded.violations.is_empty(), "seed {seed}: {:?}", outcome.recorded.violations);
-        assert!(outcome.counts.acknowledged > 0, "seed {seed} did nothing");
+        assert!(outcome.counts.seen > 0, "seed {seed} did nothing");
     }
 }
 
 #[test]
 fn a_failing_run_gets_shorter_and_still_fails() {
     let plant = klamm_sim::Plant::named("wrong-offset");
-    let whole = Scenario { plant, ..scenario(1) };
+    let whole = Scenario { plant, suite: Suite::Records, ..scenario(1) };
     let (shorter, outcome) = klamm_sim::shrunk(&whole, std::time::Duration::from_secs(120));
     assert!(!outcome.recorded.violations.is_empty());
     assert!(shorter.without.clients.len() > 2, "{:?}", shorter.without);

@@ -12,15 +12,16 @@ use std::collections::BTreeMap;
 use klamm_client::TopicPartition;
 use klamm_protocol::messages::{
     JoinGroupRequest, JoinGroupResponse, MetadataResponse, OffsetCommitRequest, OffsetCommitResponse,
-    OffsetFetchRequest, OffsetFetchResponse, SyncGroupRequest, SyncGroupResponse,
+    OffsetFetchResponse, SyncGroupRequest, SyncGroupResponse,
 };
-use klamm_protocol::{ApiKey, Decode, ErrorCode, Reader, Uuid};
+use klamm_protocol::{ApiKey, ErrorCode, Uuid};
 
 use super::commits::Commits;
 use super::nodes::Nodes;
+use super::read;
 use crate::network::Call;
-use crate::shape::node_named;
 use crate::trace::Trace;
+use crate::workload::MIGRATING_GROUP;
 
 /// Who owns a partition of a topic.
 type Owners = BTreeMap<(String, i32), String>;
@@ -34,8 +35,6 @@ pub(super) struct Groups {
     /// That one is committed, and whoever coordinates next knows it. A generation that was given out by JoinGroup alone is not: a
     /// coordinator that lost its lead without knowing gives them out as well, and those of the true one are still good.
     generations: BTreeMap<String, Generation>,
-    /// By the moment of asking: the epochs of the coordinators of the groups whose offsets are asked for, as the one who was asked knows them.
-    asked: BTreeMap<u64, BTreeMap<String, i32>>,
     /// By group: who owns a partition in the newest generation with assignments.
     owners: BTreeMap<String, (i32, Owners)>,
     /// By group, topic and partition: the commits.
@@ -71,27 +70,14 @@ impl Groups {
     }
 
     /// A request leaves.
-    pub(super) fn sent(&mut self, call: &Call, nodes: &Nodes) {
-        match call.key {
-            ApiKey::OffsetCommit => self.commit_sent(call),
-            ApiKey::OffsetFetch => self.offsets_asked(call, nodes),
-            _ => {}
+    pub(super) fn sent(&mut self, call: &Call) {
+        if call.key != ApiKey::OffsetCommit {
+            return;
         }
-    }
-
-    fn commit_sent(&mut self, call: &Call) {
         let Some(request) = read::<OffsetCommitRequest<'_>>(&call.request, call) else { return };
         for (key, offset) in self.commits_in(&request) {
             self.committed.entry(key).or_default().sent(offset, call.sent_at);
         }
-    }
-
-    fn offsets_asked(&mut self, call: &Call, nodes: &Nodes) {
-        let Some(request) = read::<OffsetFetchRequest<'_>>(&call.request, call) else { return };
-        let Some(node) = node_named(&call.server) else { return };
-        let groups = request.groups.iter().map(|group| group.group_id.to_string());
-        let epochs = groups.map(|group| (group.clone(), nodes.coordinator_epoch(node, &group)));
-        self.asked.insert(call.sent_at, epochs.collect());
     }
 
     fn commits_in(&self, request: &OffsetCommitRequest<'_>) -> Vec<((String, String, i32), i64)> {
@@ -137,7 +123,8 @@ impl Groups {
         }
     }
 
-    fn name(&self, name: &str, id: Uuid) -> String {
+    /// Returns the name of a topic that a message gives by name or by id.
+    pub(super) fn name(&self, name: &str, id: Uuid) -> String {
         if name.is_empty() { self.names.get(&id).cloned().unwrap_or_default() } else { name.to_owned() }
     }
 
@@ -148,7 +135,7 @@ impl Groups {
         ) else {
             return Err("the answer to a SyncGroup is unreadable".to_owned());
         };
-        if response.error_code.is_error() {
+        if response.error_code.is_error() || request.group_id == MIGRATING_GROUP {
             return Ok(());
         }
         self.assignments += 1;
@@ -232,13 +219,11 @@ impl Groups {
         nodes: &Nodes,
         trace: &Trace,
     ) -> Result<(), String> {
-        let epochs = self.asked.remove(&call.sent_at).unwrap_or_default();
         let Some(response) = read::<OffsetFetchResponse<'_>>(response, call) else {
             return Err("the answer to an OffsetFetch is unreadable".to_owned());
         };
         for group in response.groups.iter().filter(|group| !group.error_code.is_error()) {
-            let epoch = epochs.get(&*group.group_id).copied().unwrap_or(-1);
-            let is_deposed = epoch < nodes.newest_coordinator_epoch(&group.group_id);
+            let is_deposed = nodes.is_deposed_coordinator(call, &group.group_id);
             for topic in &group.topics {
                 let fine = topic.partitions.iter().filter(|partition| !partition.error_code.is_error());
                 for partition in fine {
@@ -272,10 +257,11 @@ impl Groups {
         partition: &TopicPartition,
         offset: i64,
         deletable_below: i64,
+        assigned_after: u64,
     ) -> Result<(), String> {
         let key = (group.to_owned(), partition.topic.to_string(), partition.partition);
         let Some(commits) = self.committed.get(&key) else { return Ok(()) };
-        match commits.lowest(self.moment).filter(|lowest| offset < *lowest && *lowest >= deletable_below) {
+        match commits.lowest(assigned_after).filter(|lowest| offset < *lowest && *lowest >= deletable_below) {
             Some(lowest) if !commits.was_told_late(offset) => Err(format!("{lowest} was committed")),
             _ => Ok(()),
         }
@@ -298,12 +284,12 @@ fn joined(call: &Call, response: &[u8], trace: &Trace) -> Result<(), String> {
 }
 
 /// A commit that is answered with one of these is not appended.
-const NEVER_APPLIED: [ErrorCode; 3] =
-    [ErrorCode::ILLEGAL_GENERATION, ErrorCode::UNKNOWN_MEMBER_ID, ErrorCode::REBALANCE_IN_PROGRESS];
-
-fn read<'a, T: Decode<'a>>(body: &'a [u8], call: &Call) -> Option<T> {
-    T::decode(&mut Reader::new(body), call.version).ok()
-}
+const NEVER_APPLIED: [ErrorCode; 4] = [
+    ErrorCode::STALE_MEMBER_EPOCH,
+    ErrorCode::ILLEGAL_GENERATION,
+    ErrorCode::UNKNOWN_MEMBER_ID,
+    ErrorCode::REBALANCE_IN_PROGRESS,
+];
 
 /// The partitions in a member's assignment: version, topics with partitions, user data.
 fn assigned(bytes: &[u8]) -> Vec<(String, i32)> {

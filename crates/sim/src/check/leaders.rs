@@ -3,13 +3,19 @@
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::io::ErrorKind;
+use std::path::Path;
 
+use klamm_log::disk::simulated::SimulatedDisk;
 use klamm_protocol::messages::{
     BeginQuorumEpochRequest, FetchRequest, FetchResponse, MetadataResponse, VoteRequest, VoteResponse,
 };
-use klamm_protocol::{ApiKey, Decode, Reader, Uuid};
+use klamm_protocol::{ApiKey, Uuid, quorum_state};
 
+use super::read;
+use super::replicas::read_file;
 use crate::network::Call;
+use crate::shape::LOG_DIRS;
 
 /// What has been told so far.
 #[derive(Default)]
@@ -53,6 +59,29 @@ impl Leaders {
                 Ok(())
             }
             _ => Ok(()),
+        }
+    }
+
+    /// Checks that the last vote that a node has granted is on its disk.
+    pub(super) fn check_vote_stored(&self, voter: &str, disk: &SimulatedDisk) -> Result<(), String> {
+        let Some(((_, epoch), candidate)) = self.votes.iter().rfind(|((name, _), _)| name == voter) else {
+            return Ok(());
+        };
+        let text = match read_file(disk, &Path::new(LOG_DIRS[0]).join("__cluster_metadata-0/quorum-state")) {
+            // The schedule has broken the disk.
+            Err(error) if error.kind() != ErrorKind::NotFound => return Ok(()),
+            read => read.unwrap_or_default(),
+        };
+        let stored = quorum_state::from_json(&String::from_utf8_lossy(&text));
+        // A voter that knows the epoch's leader grants no other vote either.
+        let is_bound = stored.is_ok_and(|(state, _)| {
+            state.leader_epoch > *epoch
+                || state.leader_epoch == *epoch && (state.voted_id == *candidate || state.leader_id >= 0)
+        });
+        if is_bound {
+            Ok(())
+        } else {
+            Err(format!("its vote for {candidate} in epoch {epoch} is not stored"))
         }
     }
 
@@ -151,8 +180,4 @@ fn note_told(told: &mut Vec<Told>, high_watermark: i64, asked_at: u64, now: u64)
 fn only<K: Ord>(entry: Entry<'_, K, i32>, value: i32) -> Result<(), i32> {
     let known = *entry.or_insert(value);
     if known == value { Ok(()) } else { Err(known) }
-}
-
-fn read<'a, T: Decode<'a>>(body: &'a [u8], call: &Call) -> Option<T> {
-    T::decode(&mut Reader::new(body), call.version).ok()
 }

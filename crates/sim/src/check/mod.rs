@@ -22,24 +22,39 @@ mod commits;
 mod groups;
 mod leaders;
 mod nodes;
+mod owners;
 mod partition;
+mod pipeline;
 mod replicas;
+mod shares;
+mod transactions;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use klamm_broker::Observer;
 use klamm_client::TopicPartition;
-use parking_lot::Mutex;
+use klamm_log::disk::simulated::SimulatedDisk;
+use klamm_metadata::MetadataImage;
+use klamm_protocol::{Decode, Reader};
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 
-use crate::network::Call;
+use crate::network::{Call, Party};
+use crate::shape::{name, node_named};
 use crate::trace::Trace;
+use crate::workload::INPUT;
 use groups::Groups;
 use leaders::Leaders;
 use nodes::Nodes;
+use owners::Owners;
 use partition::Partition;
 pub(crate) use partition::{Promise, Reading, Stamp};
+use pipeline::Pipeline;
+pub(crate) use pipeline::{EMPTY_TALLY, Visible, key_of, tally};
 pub(crate) use replicas::differences;
+use shares::Shares;
+pub(crate) use transactions::Holder;
+use transactions::Transactions;
 
 /// The model and its checks. Clones share it.
 #[derive(Clone)]
@@ -55,6 +70,10 @@ struct State {
     groups: Groups,
     leaders: Leaders,
     nodes: Nodes,
+    owners: Owners,
+    shares: Shares,
+    transactions: Transactions,
+    pipeline: Pipeline,
     acknowledged: u64,
     seen: u64,
 }
@@ -70,6 +89,10 @@ pub struct Counts {
     pub commits: u64,
     /// Assignments of groups' members.
     pub assignments: u64,
+    /// Committed transactions of the writers.
+    pub transactions: u64,
+    /// Records whose acknowledgement a share group has committed.
+    pub shared: u64,
 }
 
 impl Checks {
@@ -84,6 +107,10 @@ impl Checks {
             groups,
             leaders: Leaders::default(),
             nodes: Nodes::default(),
+            owners: Owners::default(),
+            shares: Shares::default(),
+            transactions: Transactions::default(),
+            pipeline: Pipeline::default(),
             acknowledged: 0,
             seen: 0,
         })))
@@ -116,8 +143,10 @@ impl Checks {
 
     /// A broker's process is gone, and with it what it never writes: as in Kafka, deletions of records since the last checkpoint of the
     /// logs' beginnings.
-    pub(crate) fn process_ended(&self, node: usize) {
+    pub(crate) fn process_ended(&self, node: usize, disk: &SimulatedDisk) {
         let mut state = self.0.lock();
+        let voter = name(Party::Node(node));
+        state.trace.judge(&voter, state.leaders.check_vote_stored(&voter, disk));
         state.life += 1;
         state.nodes.ended(node);
         state.partitions.values_mut().for_each(Partition::process_ended);
@@ -209,16 +238,58 @@ impl Checks {
         self.0.lock().partition(partition).some_offset(random)
     }
 
-    /// A request leaves; returns the moment, for [`Checks::answered`].
-    pub(crate) fn begin(&self) -> u64 {
+    /// A `read_committed` consumer got its record number `index` of a partition.
+    pub(crate) fn visible(&self, who: &str, partition: &TopicPartition, index: usize, record: &Visible) {
+        let mut state = self.0.lock();
+        state.seen += 1;
+        let said = match state.pipeline.seen(partition, index, record) {
+            Ok(true) if &*partition.topic == INPUT => {
+                state.transactions.visible(partition.partition, record.stamp)
+            }
+            seen => seen.map(drop),
+        };
+        state.judge(said, || format!("{who} got {} at {partition} {}", record.stamp, record.offset));
+    }
+
+    /// Locks the model of transactions.
+    pub(crate) fn transactions(&self) -> MappedMutexGuard<'_, Transactions> {
+        MutexGuard::map(self.0.lock(), |state| &mut state.transactions)
+    }
+
+    /// Locks the model of exactly-once processing.
+    pub(crate) fn pipeline(&self) -> MappedMutexGuard<'_, Pipeline> {
+        MutexGuard::map(self.0.lock(), |state| &mut state.pipeline)
+    }
+
+    /// Locks the model of the share group.
+    pub(crate) fn shares(&self) -> MappedMutexGuard<'_, Shares> {
+        MutexGuard::map(self.0.lock(), |state| &mut state.shares)
+    }
+
+    /// Checks that the share group is done with every record that is known.
+    pub(crate) fn check_all_shared(&self) -> Result<(), String> {
+        let state = self.0.lock();
+        state.partitions.iter().try_for_each(|(at, known)| {
+            known.offsets().try_for_each(|offset| state.shares.check_done(at, offset))
+        })
+    }
+
+    /// Returns the metadata of the node of that name; `None` if it is not up.
+    pub(crate) fn image_of(&self, server: &str) -> Option<Arc<MetadataImage>> {
+        self.0.lock().nodes.image(node_named(server)?)
+    }
+
+    /// Returns the present moment: a number greater than all before.
+    pub(crate) fn moment(&self) -> u64 {
         self.0.lock().groups.tick()
     }
 
     /// A request that will be answered has left, at the moment that stands in it.
     pub(crate) fn asked(&self, call: &Call) {
         let mut state = self.0.lock();
-        let State { groups, nodes, .. } = &mut *state;
-        groups.sent(call, nodes);
+        state.groups.sent(call);
+        state.owners.sent(call);
+        state.shares.sent(call);
         let said = state.leaders.sent(call);
         state.judge(said, || format!("{} asks", call.client));
     }
@@ -226,19 +297,29 @@ impl Checks {
     /// A request was answered.
     pub(crate) fn answered(&self, call: &Call, response: &[u8]) {
         let mut state = self.0.lock();
-        let State { trace, groups, nodes, .. } = &mut *state;
+        let State { trace, groups, nodes, owners, shares, leaders, .. } = &mut *state;
         let said = groups.answered(call, response, nodes, trace);
-        let now = state.groups.tick();
-        let said = said.and_then(|()| state.leaders.answered(call, response, now));
+        let now = groups.tick();
+        let said = said
+            .and_then(|()| leaders.answered(call, response, now))
+            .and_then(|()| owners.answered(call, response, nodes, now))
+            .and_then(|()| shares.answered(call, response, nodes, groups));
         state.judge(said, || format!("{} was answered", call.client));
     }
 
-    /// A member of a group begins to read a partition at an offset.
-    pub(crate) fn starts_at(&self, group: &str, partition: &TopicPartition, offset: i64, era: u32) {
+    /// A member of a group begins to read a partition at an offset. It was assigned after the moment given.
+    pub(crate) fn starts_at(
+        &self,
+        group: &str,
+        partition: &TopicPartition,
+        offset: i64,
+        era: u32,
+        assigned_after: u64,
+    ) {
         let mut state = self.0.lock();
         if state.era == era {
             let deletable_below = state.partition(partition).deletable_below();
-            let said = state.groups.starts_at(group, partition, offset, deletable_below);
+            let said = state.groups.starts_at(group, partition, offset, deletable_below, assigned_after);
             state.judge(said, || format!("group {group} goes on at {partition} {offset}"));
         }
     }
@@ -247,7 +328,14 @@ impl Checks {
     pub(crate) fn counts(&self) -> Counts {
         let state = self.0.lock();
         let (commits, assignments) = state.groups.counts();
-        Counts { acknowledged: state.acknowledged, seen: state.seen, commits, assignments }
+        Counts {
+            acknowledged: state.acknowledged,
+            seen: state.seen,
+            commits,
+            assignments: assignments + state.owners.assignments,
+            transactions: state.transactions.count(),
+            shared: state.shares.count(),
+        }
     }
 }
 
@@ -262,4 +350,9 @@ impl State {
             Err(wrong) => self.trace.violation(format_args!("{}: {wrong}", what())),
         }
     }
+}
+
+/// Decodes the request or the response of a call; `None` if it is malformed.
+pub(crate) fn read<'a, T: Decode<'a>>(body: &'a [u8], call: &Call) -> Option<T> {
+    T::decode(&mut Reader::new(body), call.version).ok()
 }

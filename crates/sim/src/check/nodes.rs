@@ -8,10 +8,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use klamm_broker::{Observer, ReplicaStatus};
+use klamm_client::TopicPartition;
 use klamm_coordinator::partition_for;
 use klamm_metadata::partition::Partition;
 use klamm_metadata::{MetadataImage, TopicIdPartition};
 
+use crate::network::Call;
 use crate::shape::node_id;
 
 /// The topic of the group coordinators.
@@ -21,6 +23,8 @@ const CONSUMER_OFFSETS: &str = "__consumer_offsets";
 #[derive(Default)]
 pub(super) struct Nodes {
     observers: BTreeMap<usize, Observer>,
+    /// By node: the metadata that was compared last.
+    compared: BTreeMap<usize, Arc<MetadataImage>>,
     /// By offset.
     images: BTreeMap<i64, Arc<MetadataImage>>,
     /// By partition and its epoch as the leader had it: up to where it said that records are committed.
@@ -54,17 +58,30 @@ impl Nodes {
         seen.iter().try_for_each(|seen| self.check_claims(seen, &newest))
     }
 
-    /// The leader's epoch of a group's coordinator, as a node knows it now; −1 where it knows none.
-    pub(super) fn coordinator_epoch(&self, node: usize, group: &str) -> i32 {
-        let image = self.observers.get(&node).and_then(Observer::image);
-        image.map_or(-1, |image| coordinator_epoch(&image, group))
+    /// Returns the metadata of a node; `None` if it is not up.
+    pub(super) fn image(&self, node: usize) -> Option<Arc<MetadataImage>> {
+        self.observers.get(&node)?.image()
     }
 
-    /// The newest leader's epoch of a group's coordinator that any node has known.
-    pub(super) fn newest_coordinator_epoch(&self, group: &str) -> i32 {
-        let running = self.observers.keys().map(|node| self.coordinator_epoch(*node, group));
-        let known = self.newest().map_or(-1, |image| coordinator_epoch(image, group));
-        running.max().unwrap_or(-1).max(known)
+    /// Whether the server of a call did not know the newest epoch of a group's coordinator when it was asked.
+    pub(super) fn is_deposed_coordinator(&self, call: &Call, group: &str) -> bool {
+        self.is_behind(call, |image| {
+            let topic = image.topics.by_name(CONSUMER_OFFSETS)?;
+            Some(topic.partition(partition_for(group, topic.partition_count() as i32))?.leader_epoch)
+        })
+    }
+
+    /// Whether the server of a call did not know a partition's newest leader epoch when it was asked.
+    pub(super) fn is_deposed_leader(&self, call: &Call, at: &TopicPartition) -> bool {
+        self.is_behind(call, |image| {
+            Some(image.topics.by_name(&at.topic)?.partition(at.partition)?.leader_epoch)
+        })
+    }
+
+    fn is_behind(&self, call: &Call, epoch: impl Fn(&MetadataImage) -> Option<i32>) -> bool {
+        let known = call.server_image.as_deref().and_then(&epoch);
+        let mut images = self.observers.values().filter_map(Observer::image).chain(self.newest().cloned());
+        images.any(|image| known < epoch(&image))
     }
 
     fn newest(&self) -> Option<&Arc<MetadataImage>> {
@@ -72,6 +89,9 @@ impl Nodes {
     }
 
     fn note_image(&mut self, node: usize, image: &Arc<MetadataImage>) -> Result<(), String> {
+        if self.compared.insert(node, image.clone()).is_some_and(|last| Arc::ptr_eq(&last, image)) {
+            return Ok(());
+        }
         let offset = image.provenance.last_offset;
         let known = self.images.entry(offset).or_insert_with(|| image.clone());
         if Arc::ptr_eq(known, image) || known == image {
@@ -143,10 +163,4 @@ impl Seen {
         let id = node_id(self.node);
         partition.isr.contains(&id) || partition.elr.contains(&id)
     }
-}
-
-fn coordinator_epoch(image: &MetadataImage, group: &str) -> i32 {
-    let Some(topic) = image.topics.by_name(CONSUMER_OFFSETS) else { return -1 };
-    let partition = topic.partition(partition_for(group, topic.partition_count() as i32));
-    partition.map_or(-1, |partition| partition.leader_epoch)
 }

@@ -206,6 +206,10 @@ impl Partition {
         self.deleted = self.deleted.max(low);
     }
 
+    pub(super) fn offsets(&self) -> impl Iterator<Item = i64> {
+        self.at.keys().copied()
+    }
+
     pub(super) fn some_offset(&self, random: u64) -> Option<i64> {
         let readable: Vec<i64> = self.at.range(self.delete_requested..).map(|(offset, _)| *offset).collect();
         readable.get((random % readable.len().max(1) as u64) as usize).copied()

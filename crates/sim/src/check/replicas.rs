@@ -96,7 +96,7 @@ fn log_start(disk: &SimulatedDisk, dir: &Path) -> io::Result<i64> {
     Ok(start.unwrap_or(0))
 }
 
-fn read_file(disk: &SimulatedDisk, path: &Path) -> io::Result<Vec<u8>> {
+pub(super) fn read_file(disk: &SimulatedDisk, path: &Path) -> io::Result<Vec<u8>> {
     let file = disk.open(path, Access::Read)?;
     let mut bytes = vec![0; file.size()? as usize];
     read_exact_at(&*file, &mut bytes, 0)?;

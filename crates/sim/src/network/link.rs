@@ -21,7 +21,7 @@ const BYTES_ON_THE_WAY_MAX: usize = 256 * 1024;
 /// Both directions of a connection.
 pub(super) struct Link {
     id: u64,
-    names: [String; 2],
+    pub(super) names: [String; 2],
     /// Who has dialled, and whom.
     pub(super) parties: [Party; 2],
     pipes: [Pipe; 2],
@@ -94,14 +94,14 @@ impl AsyncRead for End {
     ) -> Poll<io::Result<()>> {
         let this = &mut *self;
         let mut link = this.link.lock();
-        let Link { id, parties, pipes, is_reset, is_deaf, .. } = &mut *link;
+        let Link { id, names, parties, pipes, is_reset, is_deaf } = &mut *link;
         let pipe = &mut pipes[1 - this.side];
         if *is_reset {
             return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
         }
         pipe.reader = Some(cx.waker().clone());
         let way = (parties[1 - this.side], parties[this.side]);
-        if *is_deaf || this.net.0.lock().blocked.contains(&way) {
+        if *is_deaf || this.net.0.lock().holds_back(&names[0], way) {
             return Poll::Pending;
         }
         let Some((at, bytes)) = pipe.segments.front_mut() else {

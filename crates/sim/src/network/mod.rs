@@ -50,6 +50,8 @@ struct State {
     weather: Weather,
     /// From whom nothing gets through to whom. It arrives once the way is free again.
     blocked: BTreeSet<(Party, Party)>,
+    /// Single clients that are blocked in both directions, by name.
+    cut_off: BTreeSet<String>,
 }
 
 /// How the network behaves now.
@@ -98,6 +100,7 @@ impl Net {
             next_id: 0,
             weather,
             blocked: BTreeSet::new(),
+            cut_off: BTreeSet::new(),
         })))
     }
 
@@ -110,8 +113,24 @@ impl Net {
     pub(crate) fn set_blocked(&self, pairs: impl IntoIterator<Item = (Party, Party)>) {
         let mut state = self.0.lock();
         state.blocked = pairs.into_iter().collect();
-        state.forget_closed();
-        state.links.iter().for_each(|(_, link)| link.lock().wake());
+        state.wake_links();
+    }
+
+    /// Holds back everything from and to a client, or lets it through again.
+    pub(crate) fn set_cut_off(&self, client: &str, is_cut_off: bool) {
+        let mut state = self.0.lock();
+        if is_cut_off {
+            state.cut_off.insert(client.to_owned());
+        } else {
+            state.cut_off.remove(client);
+            state.wake_links();
+        }
+    }
+
+    /// Resets a client's connections, and lets it make no others.
+    pub(crate) fn kill_client(&self, client: &str) {
+        self.set_cut_off(client, true);
+        self.cut_those(Cut::Reset, |_, link| link.names[0] == client);
     }
 
     /// Ends one connection in `one_of`, chosen by the seed.
@@ -154,7 +173,7 @@ impl Net {
         if self.0.lock().weather.is_deaf {
             return std::future::pending().await;
         }
-        while self.0.lock().is_unreachable(host.party, address) {
+        while self.0.lock().is_unreachable(host, address) {
             tokio::time::sleep(DIAL_AGAIN).await;
         }
         let mut state = self.0.lock();
@@ -183,9 +202,12 @@ impl Net {
 
 impl State {
     /// Whether a connection cannot be made, because one of the ways is closed.
-    fn is_unreachable(&self, from: Party, address: SocketAddr) -> bool {
+    fn is_unreachable(&self, host: &Host, address: SocketAddr) -> bool {
+        let from = host.party;
         let listening = self.listeners.get(&address).map(|waiting| waiting.party);
-        listening.is_some_and(|to| self.blocked.contains(&(from, to)) || self.blocked.contains(&(to, from)))
+        self.cut_off.contains(&host.name)
+            || listening
+                .is_some_and(|to| self.blocked.contains(&(from, to)) || self.blocked.contains(&(to, from)))
     }
 
     fn delay_ms(&self) -> u64 {
@@ -195,6 +217,15 @@ impl State {
         } else {
             self.dice.below(2)
         }
+    }
+
+    fn holds_back(&self, dialler: &str, way: (Party, Party)) -> bool {
+        self.blocked.contains(&way) || self.cut_off.contains(dialler)
+    }
+
+    fn wake_links(&mut self) {
+        self.forget_closed();
+        self.links.iter().for_each(|(_, link)| link.lock().wake());
     }
 
     fn forget_closed(&mut self) {

@@ -1,7 +1,9 @@
 //! A tap on the wire: sees whole requests and responses as they pass, and may change them where a bug is planted.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
+use klamm_metadata::MetadataImage;
 use klamm_protocol::messages::ProduceRequest;
 use klamm_protocol::{ApiKey, Decode, Reader, frame, header};
 
@@ -25,8 +27,10 @@ pub(crate) struct Call {
     pub(crate) version: i16,
     /// Its body.
     pub(crate) request: Vec<u8>,
-    /// The number of the newest generation that was known when it left, by the checks' count.
+    /// The moment at which it left, by the checks' count.
     pub(crate) sent_at: u64,
+    /// The server's metadata at that moment; `None` while it starts.
+    pub(crate) server_image: Option<Arc<MetadataImage>>,
 }
 
 /// The tap.
@@ -83,10 +87,11 @@ impl Conversation {
         let mut body = request.clone();
         let is_from_node = client.starts_with("node ");
         plants.on_request(key, version, is_from_node, &mut body);
-        let sent_at = checks.begin();
+        let (sent_at, server_image) = (checks.moment(), checks.image_of(server));
         if key != ApiKey::Produce || expects_answer(&body, version) {
             let (client, server) = (client.clone(), server.clone());
-            let call = Call { link, client, server, is_from_node, key, version, request, sent_at };
+            let call =
+                Call { link, client, server, is_from_node, key, version, request, sent_at, server_image };
             checks.asked(&call);
             self.unanswered.push_back(call);
         }

@@ -14,20 +14,20 @@ impl Plants {
     }
 
     pub(crate) fn swallows_truncation(&self, path: &Path) -> bool {
-        is(path, "topic-", "log") && self.strikes(Plant::TailKept, 100)
+        is(path, "topic-", "log") && self.is(Plant::TailKept)
     }
 
     pub(crate) fn swallows_sync(&self, path: &Path) -> bool {
-        let is_lost = is(path, "topic-", "log") && self.strikes(Plant::LostFsync, 100);
-        is_lost || is(path, "__cluster_metadata-", "log") && self.strikes(Plant::MetadataNotFlushed, 100)
+        let is_lost = is(path, "topic-", "log") && self.is(Plant::LostFsync);
+        is_lost || is(path, "__cluster_metadata-", "log") && self.is(Plant::MetadataNotFlushed)
     }
 
     pub(crate) fn swallows_rename(&self, to: &Path) -> bool {
-        to.ends_with("quorum-state") && self.strikes(Plant::VoteForgotten, 100)
+        to.ends_with("quorum-state") && self.is(Plant::VoteForgotten)
     }
 
     pub(crate) fn swallows_folder_sync(&self) -> bool {
-        self.strikes(Plant::LostName, 100)
+        self.is(Plant::LostName)
     }
 
     pub(crate) fn after_read(&self, path: &Path, bytes: &mut [u8]) {
@@ -35,7 +35,7 @@ impl Plants {
             let half = bytes.len() / 2;
             bytes[half..].fill(0);
         }
-        if is(path, "topic-", "index") && self.plant == Some(Plant::IndexOffByOne) {
+        if is(path, "topic-", "index") && self.is(Plant::IndexOffByOne) {
             bytes.chunks_exact_mut(INDEX_ENTRY_BYTES).for_each(offset_less_one);
         }
     }

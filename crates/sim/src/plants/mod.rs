@@ -4,6 +4,10 @@
 //! that does nothing, a batch that loses its producer on the way, a setting that the checks expect and the broker does not have.
 
 mod disk;
+mod groups;
+mod rewrite;
+mod table;
+mod transactions;
 mod wire;
 
 use std::collections::BTreeMap;
@@ -13,136 +17,7 @@ use klamm_protocol::Uuid;
 use parking_lot::Mutex;
 
 use crate::random::Dice;
-
-/// A bug.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Plant {
-    /// Records are acknowledged and never written.
-    AckBeforeWrite,
-    /// A sync returns before anything is durable.
-    LostFsync,
-    /// A new segment's name is not made durable.
-    LostName,
-    /// `flush.messages` is not acted on.
-    FlushIgnored,
-    /// A look-up in an index is off by one.
-    IndexOffByOne,
-    /// Part of a batch is served as it is not on the disk.
-    TornBatchServed,
-    /// What is behind the last whole batch is not cut off.
-    TailKept,
-    /// Commits are acknowledged and some are not stored.
-    OffsetRegress,
-    /// A commit of an earlier generation is accepted.
-    StaleGeneration,
-    /// Two members get the same partitions.
-    TwoOwners,
-    /// Retries of idempotent producers are not recognised.
-    DuplicateAccepted,
-    /// More records are deleted than was asked for.
-    DeletedTooFar,
-    /// The acknowledgement names another offset.
-    WrongOffset,
-    /// Records go to another partition.
-    WrongPartition,
-    /// `acks=all` waits for the leader alone.
-    AcksAllAsOne,
-    /// Followers of a new leader cut their logs to the high watermark they know.
-    TruncateToHighWatermark,
-    /// Followers do not ask where their logs part from the leader's.
-    DivergenceUnchecked,
-    /// A voter grants every vote it is asked for.
-    VoteTwice,
-    /// Metadata names another leader for an epoch.
-    TwoLeaders,
-    /// A high watermark goes back.
-    HighWatermarkBack,
-    /// A follower stores something else than it was sent.
-    ReplicaAltered,
-    /// Replicas that are not in sync are elected.
-    UncleanElection,
-    /// One replica in sync is enough for `acks=all`.
-    MinIsrIgnored,
-    /// The metadata log is not flushed.
-    MetadataNotFlushed,
-    /// A voter's vote is not stored.
-    VoteForgotten,
-    /// A broker that lost its power returns as if it had stopped in order.
-    CrashUnnoticed,
-    /// A replica never leaves the ISR.
-    StaleIsr,
-}
-
-/// All bugs, with their names and what they stand for.
-pub const ALL: &[(Plant, &str, &str)] = &[
-    (Plant::AckBeforeWrite, "ack-before-write", "an acknowledged batch was never written"),
-    (Plant::LostFsync, "lost-fsync", "a flush returns before the records are durable"),
-    (Plant::LostName, "lost-name", "a new segment is flushed and its folder is not"),
-    (Plant::FlushIgnored, "flush-ignored", "the high watermark rises before the flush that was asked for"),
-    (
-        Plant::IndexOffByOne,
-        "index-off-by-one",
-        "a look-up in the index finds the batch behind the one wanted",
-    ),
-    (Plant::TornBatchServed, "torn-batch-served", "a batch is served half"),
-    (Plant::TailKept, "tail-kept", "a torn batch is not cut off before the next append"),
-    (Plant::OffsetRegress, "offset-regress", "committed offsets go back when they are restored"),
-    (Plant::StaleGeneration, "stale-generation", "a commit of an earlier generation is accepted"),
-    (Plant::TwoOwners, "two-owners", "a partition belongs to two members of one generation"),
-    (Plant::DuplicateAccepted, "duplicate-accepted", "a retry is appended a second time"),
-    (Plant::DeletedTooFar, "deleted-too-far", "DeleteRecords deletes records that it was not asked to"),
-    (Plant::WrongOffset, "wrong-offset", "an acknowledgement names the offset behind the record"),
-    (Plant::WrongPartition, "wrong-partition", "records are appended to another partition"),
-    (Plant::AcksAllAsOne, "acks-all-as-one", "acks=all is answered before the followers have the records"),
-    (Plant::DivergenceUnchecked, "divergence-unchecked", "followers keep what the new leader does not have"),
-    (
-        Plant::TruncateToHighWatermark,
-        "truncate-to-hw",
-        "followers of a new leader cut their logs to the high watermark they know",
-    ),
-    (Plant::VoteTwice, "vote-twice", "a voter grants every vote it is asked for"),
-    (Plant::TwoLeaders, "two-leaders", "two brokers lead in one epoch"),
-    (
-        Plant::HighWatermarkBack,
-        "high-watermark-back",
-        "a consumer is told a lower high watermark than before",
-    ),
-    (Plant::ReplicaAltered, "replica-altered", "a follower stores something else than its leader"),
-    (Plant::UncleanElection, "unclean-election", "a replica that is not in sync is elected"),
-    (Plant::MinIsrIgnored, "min-isr-ignored", "acks=all needs one replica in sync where two were asked for"),
-    (Plant::MetadataNotFlushed, "metadata-not-flushed", "metadata counts before it is durable"),
-    (Plant::VoteForgotten, "vote-forgotten", "a vote is not stored before it is given"),
-    (Plant::CrashUnnoticed, "crash-unnoticed", "a broker that lost records stays in the ISR when it returns"),
-    (Plant::StaleIsr, "stale-isr", "the ISR keeps replicas that are behind"),
-];
-
-impl Plant {
-    /// Whether it shows only where there are several nodes.
-    pub fn needs_cluster(self) -> bool {
-        use Plant::*;
-        matches!(
-            self,
-            AcksAllAsOne
-                | DivergenceUnchecked
-                | TruncateToHighWatermark
-                | VoteTwice
-                | TwoLeaders
-                | HighWatermarkBack
-                | ReplicaAltered
-                | UncleanElection
-                | MinIsrIgnored
-                | MetadataNotFlushed
-                | VoteForgotten
-                | CrashUnnoticed
-                | StaleIsr
-        )
-    }
-
-    /// The bug of that name.
-    pub fn named(name: &str) -> Option<Self> {
-        ALL.iter().find(|(_, its_name, _)| *its_name == name).map(|(plant, ..)| *plant)
-    }
-}
+pub use table::{ALL, Description, Plant};
 
 /// Assignments by group and generation.
 type Assignments = BTreeMap<(String, i32), Vec<u8>>;
@@ -174,6 +49,8 @@ pub(crate) struct Plants {
     /// By group and generation: the assignment that was given first.
     assignments: Arc<Mutex<Assignments>>,
     following: Arc<Mutex<Following>>,
+    /// By producer id: the epoch that was given out last.
+    producer_epochs: Arc<Mutex<BTreeMap<i64, i16>>>,
 }
 
 impl Plants {
@@ -185,6 +62,7 @@ impl Plants {
             broker_epochs: Arc::default(),
             assignments: Arc::default(),
             following: Arc::default(),
+            producer_epochs: Arc::default(),
         }
     }
 
@@ -200,10 +78,14 @@ impl Plants {
 
     /// Whether the setting that asks for flushing is left out.
     pub(crate) fn ignores_flushing(&self) -> bool {
-        self.plant == Some(Plant::FlushIgnored)
+        self.is(Plant::FlushIgnored)
+    }
+
+    fn is(&self, plant: Plant) -> bool {
+        self.plant == Some(plant)
     }
 
     fn strikes(&self, plant: Plant, percent: u64) -> bool {
-        self.plant == Some(plant) && self.dice.percent(percent)
+        self.is(plant) && self.dice.percent(percent)
     }
 }

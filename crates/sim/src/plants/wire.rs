@@ -1,33 +1,34 @@
-//! Bugs of the wire.
+//! Bugs of the wire: records, classic groups and replication.
 
 use std::borrow::Cow;
 
 use klamm_protocol::messages::fetch_response::EpochEndOffset;
 use klamm_protocol::messages::{
     AlterPartitionRequest, BrokerRegistrationRequest, BrokerRegistrationResponse, DeleteRecordsRequest,
-    FetchRequest, FetchResponse, MetadataResponse, OffsetCommitResponse, ProduceRequest, ProduceResponse,
-    SyncGroupRequest, SyncGroupResponse, VoteResponse, alter_partition_request,
+    FetchRequest, FetchResponse, MetadataResponse, ProduceRequest, ProduceResponse, SyncGroupRequest,
+    SyncGroupResponse, VoteResponse, alter_partition_request,
 };
-use klamm_protocol::{ApiKey, Decode, Encode, ErrorCode, Reader, Records, Uuid, Writer};
+use klamm_protocol::{ApiKey, Decode, Reader, Uuid};
 
+use super::rewrite::{alter, change, change_producers};
 use super::{Plant, Plants};
 use crate::network::Call;
 
 /// The metadata log's topic id.
 const METADATA: Uuid = Uuid::from_u128(1);
-/// Where a batch has its checksum, which covers what follows it.
-const CHECKSUM_AT: usize = 17;
-/// Where a batch has producer id, epoch and sequence, one behind the other.
-const PRODUCER_AT: std::ops::Range<usize> = 43..57;
 
 impl Plants {
     /// Changes a request on its way to the broker.
     pub(crate) fn on_request(&self, key: ApiKey, version: i16, is_from_node: bool, body: &mut Vec<u8>) {
+        self.on_transaction_request(key, version, body);
+        self.on_group_request(key, version, body);
         if is_from_node {
             self.on_request_of_node(key, version, body);
         }
-        if key == ApiKey::Produce && self.strikes(Plant::DuplicateAccepted, 100) {
-            change::<ProduceRequest<'_>>(body, version, forget_producer);
+        if key == ApiKey::Produce && self.is(Plant::DuplicateAccepted) {
+            change::<ProduceRequest<'_>>(body, version, |request| {
+                change_producers(request, |_| (-1, -1, -1))
+            });
         }
         if key == ApiKey::Produce && self.strikes(Plant::WrongPartition, 1) {
             change::<ProduceRequest<'_>>(body, version, |request| {
@@ -35,12 +36,12 @@ impl Plants {
                 partitions.for_each(|partition| partition.index ^= 1);
             });
         }
-        if key == ApiKey::Produce && self.strikes(Plant::AcksAllAsOne, 100) {
+        if key == ApiKey::Produce && self.is(Plant::AcksAllAsOne) {
             change::<ProduceRequest<'_>>(body, version, |request| {
                 request.acks = if request.acks == 0 { 0 } else { 1 }
             });
         }
-        if key == ApiKey::DeleteRecords && self.strikes(Plant::DeletedTooFar, 100) {
+        if key == ApiKey::DeleteRecords && self.is(Plant::DeletedTooFar) {
             change::<DeleteRecordsRequest<'_>>(body, version, |request| {
                 let partitions = request.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
                 partitions.for_each(|partition| partition.offset += 1);
@@ -49,19 +50,19 @@ impl Plants {
     }
 
     fn on_request_of_node(&self, key: ApiKey, version: i16, body: &mut Vec<u8>) {
-        if key == ApiKey::Fetch && self.strikes(Plant::DivergenceUnchecked, 100) {
+        if key == ApiKey::Fetch && self.is(Plant::DivergenceUnchecked) {
             change::<FetchRequest<'_>>(body, version, |request| {
                 let partitions = request.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
                 partitions.for_each(|partition| partition.last_fetched_epoch = -1);
             });
         }
-        if key == ApiKey::AlterPartition && self.strikes(Plant::StaleIsr, 100) {
+        if key == ApiKey::AlterPartition && self.is(Plant::StaleIsr) {
             change::<AlterPartitionRequest>(body, version, |request| {
                 let partitions = request.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
                 partitions.for_each(claim_all_in_sync);
             });
         }
-        if key == ApiKey::BrokerRegistration && self.strikes(Plant::CrashUnnoticed, 100) {
+        if key == ApiKey::BrokerRegistration && self.is(Plant::CrashUnnoticed) {
             change::<BrokerRegistrationRequest<'_>>(body, version, |request| {
                 let known = self.broker_epochs.lock().get(&request.broker_id).copied();
                 request.previous_broker_epoch = known.unwrap_or(request.previous_broker_epoch);
@@ -70,7 +71,7 @@ impl Plants {
     }
 
     fn on_response_in_cluster(&self, call: &Call, body: &mut Vec<u8>) {
-        if call.key == ApiKey::Vote && self.strikes(Plant::VoteTwice, 100) {
+        if call.key == ApiKey::Vote && self.is(Plant::VoteTwice) {
             change::<VoteResponse<'_>>(body, call.version, |response| {
                 let partitions = response.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
                 partitions.for_each(|partition| partition.vote_granted = true);
@@ -96,13 +97,10 @@ impl Plants {
                 partitions.for_each(|partition| alter(&mut partition.records));
             });
         }
-        if call.key == ApiKey::Fetch
-            && call.is_from_node
-            && self.plant == Some(Plant::TruncateToHighWatermark)
-        {
+        if call.key == ApiKey::Fetch && call.is_from_node && self.is(Plant::TruncateToHighWatermark) {
             self.cut_to_high_watermark(call, body);
         }
-        if call.key == ApiKey::BrokerRegistration && self.plant == Some(Plant::CrashUnnoticed) {
+        if call.key == ApiKey::BrokerRegistration && self.is(Plant::CrashUnnoticed) {
             let request = BrokerRegistrationRequest::decode(&mut Reader::new(&call.request), call.version);
             let response = BrokerRegistrationResponse::decode(&mut Reader::new(body), call.version);
             if let (Ok(request), Ok(response)) = (request, response) {
@@ -140,14 +138,9 @@ impl Plants {
     /// Changes the response to a call on its way to the client.
     pub(crate) fn on_response(&self, call: &Call, body: &mut Vec<u8>) {
         self.on_response_in_cluster(call, body);
-        if call.key == ApiKey::OffsetCommit && self.strikes(Plant::StaleGeneration, 100) {
-            change::<OffsetCommitResponse<'_>>(body, call.version, |response| {
-                let partitions = response.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
-                let stale = partitions.filter(|it| it.error_code == ErrorCode::ILLEGAL_GENERATION);
-                stale.for_each(|partition| partition.error_code = ErrorCode::NONE);
-            });
-        }
-        if call.key == ApiKey::SyncGroup && self.plant == Some(Plant::TwoOwners) {
+        self.on_transaction_response(call, body);
+        self.on_group_response(call, body);
+        if call.key == ApiKey::SyncGroup && self.is(Plant::TwoOwners) {
             self.give_first_assignment(call, body);
         }
         if call.key == ApiKey::Produce && self.strikes(Plant::WrongOffset, 5) {
@@ -174,92 +167,11 @@ impl Plants {
     }
 }
 
-/// Changes a message in place. One that cannot be read stays as it is.
-fn change<T>(body: &mut Vec<u8>, version: i16, change: impl FnOnce(&mut T::Read<'_>))
-where
-    T: Readable,
-{
-    if let Some(changed) = T::changed(body, version, change) {
-        *body = changed;
-    }
-}
-
-/// A message that can be read and written again.
-trait Readable {
-    /// The message as it borrows from bytes.
-    type Read<'a>;
-
-    /// The bytes of the changed message.
-    fn changed(body: &[u8], version: i16, change: impl FnOnce(&mut Self::Read<'_>)) -> Option<Vec<u8>>;
-}
-
-macro_rules! readable {
-    ($($message:ident),*; $($owned:ident),*) => {
-        $(readable!(@ $message, $message<'_>, $message<'a>);)*
-        $(readable!(@ $owned, $owned, $owned);)*
-    };
-    (@ $message:ident, $any:ty, $read:ty) => {
-        impl Readable for $any {
-            type Read<'a> = $read;
-
-            fn changed(body: &[u8], version: i16, change: impl FnOnce(&mut Self::Read<'_>)) -> Option<Vec<u8>> {
-                let mut message = $message::decode(&mut Reader::new(body), version).ok()?;
-                change(&mut message);
-                let mut writer = Writer::new();
-                message.encode(&mut writer, version).ok()?;
-                Some(writer.into_bytes())
-            }
-        }
-    };
-}
-
-readable!(
-    BrokerRegistrationRequest,
-    DeleteRecordsRequest,
-    FetchRequest,
-    FetchResponse,
-    MetadataResponse,
-    OffsetCommitResponse,
-    ProduceRequest,
-    ProduceResponse,
-    SyncGroupResponse,
-    VoteResponse;
-    AlterPartitionRequest
-);
-
 /// The leader says that all nodes are in sync.
 fn claim_all_in_sync(partition: &mut alter_partition_request::PartitionData) {
     let is_shrinking = partition.new_isr_with_epochs.len() < 3;
     if is_shrinking {
         let state = |broker_id| alter_partition_request::BrokerState { broker_id, broker_epoch: -1 };
         partition.new_isr_with_epochs = (1..=3).map(state).collect();
-    }
-}
-
-/// Another last byte, and the checksum that goes with it.
-fn alter(records: &mut Option<Records<'_>>) {
-    let Some(Records::Bytes(bytes)) = records else { return };
-    if bytes.len() <= PRODUCER_AT.end {
-        return;
-    }
-    let batch = bytes.to_mut();
-    let length = 12 + batch[8..12].iter().fold(0_usize, |number, byte| number << 8 | usize::from(*byte));
-    if length > PRODUCER_AT.end && batch.len() >= length {
-        batch[length - 2] ^= 1;
-        let checksum = crc32c::crc32c(&batch[CHECKSUM_AT + 4..length]);
-        batch[CHECKSUM_AT..CHECKSUM_AT + 4].copy_from_slice(&checksum.to_be_bytes());
-    }
-}
-
-/// The batches come from nobody in particular.
-fn forget_producer(request: &mut ProduceRequest<'_>) {
-    for partition in request.topic_data.iter_mut().flat_map(|topic| &mut topic.partition_data) {
-        let Some(Records::Bytes(bytes)) = &mut partition.records else { continue };
-        let batch = bytes.to_mut();
-        if batch.len() > PRODUCER_AT.end {
-            batch[PRODUCER_AT].fill(0xff);
-            let checksum = crc32c::crc32c(&batch[CHECKSUM_AT + 4..]);
-            batch[CHECKSUM_AT..CHECKSUM_AT + 4].copy_from_slice(&checksum.to_be_bytes());
-        }
     }
 }

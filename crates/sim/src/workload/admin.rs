@@ -1,18 +1,11 @@
 //! Administration: topics come and go, settings change, records are deleted.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use klamm_client::{
-    AdminError, AlterConfig, ConfigChange, ConfigResource, Consumer, ConsumerConfig, NewTopic,
-};
+use klamm_client::{AdminError, AlterConfig, ConfigChange, ConfigResource, Consumer, NewTopic, Outcomes};
 
-use super::{PARTITIONS, TOPICS, Workload, common, producers};
+use super::{PARTITIONS, TOPICS, Workload, eventually, producers};
 use crate::shape::Shape;
-
-/// How often, and how far apart, it is asked whether all replicas are in sync: a minute in all.
-const SYNC_ATTEMPTS: u32 = 120;
-const SYNC_PAUSE: Duration = Duration::from_millis(500);
 
 /// The admin client of the workload. It is a consumer's, which keeps it alive.
 pub(crate) struct Admin {
@@ -23,17 +16,20 @@ pub(crate) struct Admin {
 impl Admin {
     /// A client of its own.
     pub(crate) fn open(workload: &Workload) -> Option<Self> {
-        let name = workload.name("admin");
-        let settings = common(workload, &name);
-        let config =
-            ConsumerConfig::from_properties(settings.iter().map(|(name, value)| (*name, value.as_str())));
-        let opened = config.and_then(|config| Consumer::with_network(config, workload.network(&name)));
-        let consumer = opened.map_err(|error| workload.trace.violation(error)).ok()?;
+        let consumer = workload.consumer(&workload.name("admin"), &[])?;
         Some(Self { admin: consumer.admin(), _consumer: consumer })
     }
-}
 
-impl Admin {
+    /// Changes settings of a group.
+    pub(super) async fn configure_group(&self, group: &str, settings: &[(&str, &str)]) -> Result<(), String> {
+        let set = |(name, value): &(&str, &str)| AlterConfig {
+            name: (*name).to_owned(),
+            change: ConfigChange::Set((*value).to_owned()),
+        };
+        let changes = settings.iter().map(set).collect();
+        all_done(self.admin.alter_configs(&[(ConfigResource::group(group), changes)], false).await)
+    }
+
     /// The client.
     pub(super) fn client(&self) -> &klamm_client::Admin {
         &self.admin
@@ -44,8 +40,7 @@ impl Admin {
 ///
 /// # Errors
 /// Why they were not made.
-pub(crate) async fn create_topics(workload: &Workload) -> Result<(), String> {
-    let admin = Admin::open(workload).ok_or("no client")?;
+pub(crate) async fn create_topics(workload: &Workload, admin: &Admin) -> Result<(), String> {
     let segment_bytes = workload.dice.pick(&["2000", "10000", "1000000"]).to_string();
     let index_bytes = workload.dice.pick(&["0", "300", "4096"]).to_string();
     let configs = BTreeMap::from([
@@ -61,8 +56,13 @@ pub(crate) async fn create_topics(workload: &Workload) -> Result<(), String> {
         ..NewTopic::new(*name)
     };
     let topics: Vec<_> = TOPICS.iter().map(topic).collect();
-    let created = admin.admin.create_topics(&topics, false).await.map_err(|error| error.to_string())?;
-    created.into_iter().try_for_each(|(_, outcome)| outcome.map(drop).map_err(|refusal| refusal.to_string()))
+    all_done(admin.admin.create_topics(&topics, false).await)
+}
+
+/// Returns the first failure of a call, as text.
+pub(super) fn all_done<K, V>(outcomes: Result<Outcomes<K, V>, AdminError>) -> Result<(), String> {
+    let mut outcomes = outcomes.map_err(|error| error.to_string())?.into_iter();
+    outcomes.try_for_each(|(_, outcome)| outcome.map(drop).map_err(|refusal| refusal.to_string()))
 }
 
 /// Waits until every replica is in sync, and holds all that its leader does.
@@ -74,15 +74,7 @@ pub(crate) async fn create_topics(workload: &Workload) -> Result<(), String> {
 /// Which partition still has replicas that are not after a minute in which nothing goes wrong.
 pub(crate) async fn wait_for_sync(workload: &Workload) -> Result<(), String> {
     let admin = Admin::open(workload).ok_or("no client")?;
-    let mut last = String::new();
-    for _ in 0..SYNC_ATTEMPTS {
-        match all_hold_all(workload, &admin.admin).await {
-            Ok(()) => return Ok(()),
-            Err(behind) => last = behind,
-        }
-        tokio::time::sleep(SYNC_PAUSE).await;
-    }
-    Err(format!("not in sync, long after the last misfortune: {last}"))
+    eventually(workload, async || all_hold_all(workload, &admin.admin).await).await
 }
 
 async fn all_hold_all(workload: &Workload, admin: &klamm_client::Admin) -> Result<(), String> {
@@ -93,7 +85,7 @@ async fn all_hold_all(workload: &Workload, admin: &klamm_client::Admin) -> Resul
 
 async fn whole_isr(admin: &klamm_client::Admin) -> Result<(), String> {
     let behind = what_is_behind(admin).await.map_err(|error| error.to_string())?;
-    behind.map_or(Ok(()), Err)
+    behind.map_or(Ok(()), |behind| Err(format!("not in sync: {behind}")))
 }
 
 /// A partition that has replicas which are not in sync, or which moves.

@@ -1,26 +1,19 @@
-//! Consumers in groups: they join, read, commit, leave, and sometimes vanish.
+//! Consumers in groups of either protocol: they join, read, commit, stall, leave, and sometimes vanish.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use klamm_client::{Consumer, ConsumerConfig, Event, Records, TopicPartition};
+use klamm_client::{Consumer, Event, Records, TopicPartition};
 
-use super::{TOPICS, Workload, common};
+use super::{MIGRATING_GROUP, TOPICS, Workload, eventually, partitions};
 use crate::check::Reading;
+use crate::suite::Suite;
 
 /// One member after the other, until the workload stops.
 pub(super) async fn run(workload: Workload, group: &'static str) {
     while !workload.is_stopping() {
-        let name = workload.name(group);
-        let Some(consumer) = open(&workload, &name, group) else { return };
-        if let Err(error) = consumer.subscribe(TOPICS) {
-            return workload.trace.violation(format_args!("{name}: {error}"));
-        }
-        let events = workload.dice.within(10..200);
-        let era = workload.checks.era();
-        let mut member =
-            Member { workload: &workload, name, group, consumer, era, readings: BTreeMap::new() };
-        for _ in 0..events {
+        let Some(mut member) = Member::join(&workload, group) else { return };
+        for _ in 0..workload.dice.within(10..200) {
             if workload.is_stopping() || member.era != workload.checks.era() {
                 break;
             }
@@ -30,28 +23,54 @@ pub(super) async fn run(workload: Workload, group: &'static str) {
             let closed = tokio::time::timeout(Duration::from_secs(10), member.consumer.close()).await;
             workload.trace.note(format_args!("{} leaves: {}", member.name, closed.is_ok()));
         }
+        workload.net.kill_client(&member.name);
         workload.pause(1000).await;
     }
 }
 
-fn open(workload: &Workload, name: &str, group: &str) -> Option<Consumer> {
-    let dice = &workload.dice;
-    let mut settings = common(workload, name);
-    settings.extend([
-        ("group.id", group.to_owned()),
-        ("auto.offset.reset", "earliest".to_owned()),
-        ("session.timeout.ms", "6000".to_owned()),
-        ("heartbeat.interval.ms", "500".to_owned()),
-        ("max.poll.interval.ms", "8000".to_owned()),
-        ("enable.auto.commit", dice.percent(50).to_string()),
-        ("auto.commit.interval.ms", "700".to_owned()),
-    ]);
-    let strategy = if group == "group-a" { "range" } else { "cooperative-sticky" };
-    settings.push(("partition.assignment.strategy", strategy.to_owned()));
-    let config =
-        ConsumerConfig::from_properties(settings.iter().map(|(name, value)| (*name, value.as_str())));
-    let opened = config.and_then(|config| Consumer::with_network(config, workload.network(name)));
-    opened.map_err(|error| workload.trace.violation(format_args!("{name}: {error}"))).ok()
+/// Waits until two new members of each group have half of the partitions each.
+///
+/// # Errors
+/// The assignments of a group that does not get there.
+pub(super) async fn converge(workload: &Workload) -> Result<(), String> {
+    for group in ["group-a", MIGRATING_GROUP] {
+        let join = || Member::join(workload, group).ok_or("no client");
+        let mut members = [join()?, join()?];
+        eventually(workload, async || {
+            for member in &mut members {
+                member.next().await;
+            }
+            let halves = members.each_ref().map(|member| member.consumer.assignment());
+            let mut all = halves.concat();
+            all.sort();
+            let is_even = all == partitions() && halves[0].len() == halves[1].len();
+            if is_even { Ok(()) } else { Err(format!("the members of {group} have {halves:?}")) }
+        })
+        .await?;
+    }
+    Ok(())
+}
+
+/// Returns the settings of a group's member.
+pub(super) fn settings(
+    workload: &Workload,
+    group: &'static str,
+    is_classic: bool,
+) -> Vec<(&'static str, &'static str)> {
+    let mut settings =
+        vec![("group.id", group), ("auto.offset.reset", "earliest"), ("max.poll.interval.ms", "8000")];
+    if is_classic {
+        let strategy = *workload.dice_of_run(group).pick(&["range", "cooperative-sticky"]);
+        settings.extend([
+            ("session.timeout.ms", "2000"),
+            ("heartbeat.interval.ms", "300"),
+            ("partition.assignment.strategy", strategy),
+        ]);
+    } else {
+        let assignor = *workload.dice.pick(&["uniform", "range"]);
+        settings.extend([("group.protocol", "consumer"), ("group.remote.assignor", assignor)]);
+    }
+    settings
 }
 
 struct Member<'w> {
@@ -61,27 +80,54 @@ struct Member<'w> {
     consumer: Consumer,
     era: u32,
     readings: BTreeMap<TopicPartition, Reading>,
+    /// The last moment at which no assignment waited to be taken.
+    current_at: u64,
+    /// By partition: a moment before it was assigned.
+    assigned_after: BTreeMap<TopicPartition, u64>,
 }
 
-impl Member<'_> {
+impl<'w> Member<'w> {
+    fn join(workload: &'w Workload, group: &'static str) -> Option<Self> {
+        let Workload { checks, trace, dice, .. } = workload;
+        let name = workload.name(group);
+        let is_classic = workload.suite == Suite::Records || group == MIGRATING_GROUP && dice.percent(50);
+        let mut settings = settings(workload, group, is_classic);
+        settings.extend([
+            ("enable.auto.commit", *dice.pick(&["true", "false"])),
+            ("auto.commit.interval.ms", "700"),
+        ]);
+        let consumer = workload.consumer(&name, &settings)?;
+        trace.judge(&name, consumer.subscribe(TOPICS).map_err(|error| error.to_string()));
+        let (era, current_at) = (checks.era(), checks.moment());
+        let (readings, assigned_after) = Default::default();
+        Some(Self { workload, name, group, consumer, era, readings, current_at, assigned_after })
+    }
+
     async fn next(&mut self) {
+        let Workload { checks, trace, dice, .. } = self.workload;
         match tokio::time::timeout(Duration::from_millis(400), self.consumer.next()).await {
-            Ok(Ok(Event::Records(records))) => self.read(&records),
+            Ok(Ok(Event::Records(records))) => {
+                self.current_at = checks.moment();
+                self.read(&records);
+            }
             Ok(Ok(Event::Assigned(partitions))) => {
-                self.workload.trace.note(format_args!("{} gets {}", self.name, list(&partitions)));
+                trace.note(format_args!("{} gets {}", self.name, list(&partitions)));
                 self.readings.retain(|partition, _| !partitions.contains(partition));
+                self.assigned_after.extend(partitions.into_iter().map(|it| (it, self.current_at)));
             }
             Ok(Ok(Event::Revoked(partitions) | Event::Lost(partitions))) => {
-                self.workload.trace.note(format_args!("{} loses {}", self.name, list(&partitions)));
+                trace.note(format_args!("{} loses {}", self.name, list(&partitions)));
                 self.readings.retain(|partition, _| !partitions.contains(partition));
+                self.workload.pause(*dice.pick(&[0, 1500])).await;
             }
-            Ok(Ok(Event::EndOfPartition { .. })) | Err(_) => {}
-            Ok(Err(error)) => self.workload.trace.note(format_args!("{}: {error}", self.name)),
+            Ok(Ok(Event::EndOfPartition { .. })) | Err(_) => self.current_at = checks.moment(),
+            Ok(Err(error)) => trace.note(format_args!("{}: {error}", self.name)),
         }
-        if self.workload.dice.percent(10) {
+        if dice.percent(10) {
+            self.workload.maybe_stall(&self.name, 8).await;
             let committed =
                 self.consumer.commit().await.map_or_else(|error| error.to_string(), |()| "done".into());
-            self.workload.trace.note(format_args!("{} commits: {committed}", self.name));
+            trace.note(format_args!("{} commits: {committed}", self.name));
         }
     }
 
@@ -93,7 +139,13 @@ impl Member<'_> {
                 return trace.violation(format_args!("{} at {partition}: unreadable", self.name));
             };
             if !self.readings.contains_key(partition) {
-                checks.starts_at(self.group, partition, record.offset, self.era);
+                checks.starts_at(
+                    self.group,
+                    partition,
+                    record.offset,
+                    self.era,
+                    self.assigned_after[partition],
+                );
                 let reading = Reading { era: self.era, from: 0, ..checks.reading(partition, None) };
                 self.readings.insert(partition.clone(), reading);
             }

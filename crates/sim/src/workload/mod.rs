@@ -1,18 +1,25 @@
 //! What clients do: produce, consume alone and in groups, and administer, all at once.
 
 mod admin;
+mod committed;
+mod copiers;
+mod lives;
 mod members;
 mod operator;
+mod phases;
 mod producers;
 mod readers;
 mod remade;
+mod sharers;
+mod streams;
+mod writers;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use klamm_client::TopicPartition;
+use klamm_client::{ConfigError, Consumer, ConsumerConfig, TopicPartition};
 use klamm_net::Network;
 use tokio::task::{JoinHandle, spawn_local};
 
@@ -20,15 +27,24 @@ use crate::check::Checks;
 use crate::network::{Host, Net, Party};
 use crate::random::Dice;
 use crate::shape::{Layout, Shape};
+use crate::suite::Suite;
 use crate::trace::Trace;
 
-pub(crate) use admin::{create_topics, wait_for_sync};
-pub(crate) use readers::audit;
+use phases::eventually;
 
 /// The topics that live as long as the run. Nobody deletes them, so everything in them can be checked.
 pub(crate) const TOPICS: [&str; 2] = ["topic-a", "topic-b"];
 /// How many partitions each of them has.
 pub(crate) const PARTITIONS: i32 = 2;
+/// The topic that transactional producers write.
+pub(crate) const INPUT: &str = TOPICS[0];
+/// The topic that copiers and the Streams application write.
+pub(crate) const OUTPUT: &str = TOPICS[1];
+/// The group with members of both protocols. Its epochs are not checked, since they begin anew when
+/// it changes its protocol while it is empty.
+pub(crate) const MIGRATING_GROUP: &str = "migrating";
+/// `request.timeout.ms` of all clients.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// What all clients of a run share.
 #[derive(Clone)]
@@ -36,6 +52,7 @@ pub(crate) struct Workload {
     /// Decides what this client does.
     pub(crate) dice: Dice,
     seed: u64,
+    suite: Suite,
     /// The cluster.
     pub(crate) layout: Layout,
     /// Which nodes it has.
@@ -59,37 +76,71 @@ enum Kind {
     Admin,
     Operator,
     Remaker,
+    Writer(&'static str),
+    Copier,
+    CommittedReader,
+    Sharer,
+    Instance,
 }
 
-const CLIENTS: [Kind; 11] = [
-    Kind::Producer(0),
-    Kind::Producer(1),
-    Kind::Producer(2),
-    Kind::Reader,
-    Kind::Member("group-a"),
-    Kind::Member("group-a"),
-    Kind::Member("group-b"),
-    Kind::Member("group-b"),
-    Kind::Admin,
-    Kind::Operator,
-    Kind::Remaker,
-];
+/// Returns the clients of a suite.
+fn clients(suite: Suite) -> &'static [Kind] {
+    use Kind::*;
+    const A: Kind = Writer(writers::IDS[0]);
+    const B: Kind = Writer(writers::IDS[1]);
+    match suite {
+        Suite::Records => &[
+            Producer(0),
+            Producer(1),
+            Producer(2),
+            Reader,
+            Member("group-a"),
+            Member("group-a"),
+            Member("group-b"),
+            Member("group-b"),
+            Admin,
+            Operator,
+            Remaker,
+        ],
+        Suite::Transactions => &[A, A, B, Copier, Copier, CommittedReader, Operator],
+        Suite::Groups => &[
+            Producer(0),
+            Member("group-a"),
+            Member("group-a"),
+            Member("group-a"),
+            Member(MIGRATING_GROUP),
+            Member(MIGRATING_GROUP),
+            Operator,
+        ],
+        Suite::Shares => &[Producer(0), Sharer, Sharer, Sharer, Operator],
+        Suite::Streams => &[A, Instance, Instance, Instance, CommittedReader, Operator],
+    }
+}
 
-/// How many clients there are.
-pub(crate) const CLIENT_COUNT: usize = CLIENTS.len();
+/// Returns how many clients a suite has.
+pub(crate) fn client_count(suite: Suite) -> usize {
+    clients(suite).len()
+}
 
 impl Workload {
     /// No client yet.
-    pub(crate) fn new(seed: u64, layout: Layout, net: Net, checks: Checks, trace: Trace) -> Self {
+    pub(crate) fn new(
+        seed: u64,
+        suite: Suite,
+        layout: Layout,
+        net: Net,
+        checks: Checks,
+        trace: Trace,
+    ) -> Self {
         let dice = Dice::new(seed, "workload");
         let shape = layout.shape;
         let (stopping, next_client) = (Arc::default(), Arc::default());
-        Self { dice, seed, layout, shape, net, checks, trace, stopping, next_client }
+        Self { dice, seed, suite, layout, shape, net, checks, trace, stopping, next_client }
     }
 
     /// Starts the clients but those left out. They end some time after [`Workload::stop`].
     pub(crate) fn start(&self, without: &BTreeSet<usize>) -> Vec<JoinHandle<()>> {
-        let chosen = CLIENTS.iter().enumerate().filter(|(number, _)| !without.contains(number));
+        let chosen = clients(self.suite).iter().enumerate().filter(|(number, _)| !without.contains(number));
         chosen.map(|(number, kind)| self.of_client(number).start_client(*kind)).collect()
     }
 
@@ -107,6 +158,11 @@ impl Workload {
             Kind::Admin => spawn_local(admin::run(self)),
             Kind::Operator => spawn_local(operator::run(self)),
             Kind::Remaker => spawn_local(remade::run(self)),
+            Kind::Writer(id) => spawn_local(writers::run(self, id)),
+            Kind::Copier => spawn_local(copiers::run(self)),
+            Kind::CommittedReader => spawn_local(committed::run(self)),
+            Kind::Sharer => spawn_local(sharers::run(self)),
+            Kind::Instance => spawn_local(streams::run(self)),
         }
     }
 
@@ -125,6 +181,30 @@ impl Workload {
 
     fn network(&self, name: &str) -> Arc<dyn Network> {
         Arc::new(Host { net: self.net.clone(), name: name.to_owned(), party: Party::Client, process: None })
+    }
+
+    /// Returns dice that fall the same way for all clients.
+    fn dice_of_run(&self, question: &str) -> Dice {
+        Dice::new(self.seed, question)
+    }
+
+    /// Whether the cluster has `transaction.version` 1.
+    fn has_old_transactions(&self) -> bool {
+        self.suite == Suite::Transactions && self.dice_of_run("transaction version").percent(25)
+    }
+
+    fn consumer_config(&self, name: &str, own: &[(&str, &str)]) -> Result<ConsumerConfig, ConfigError> {
+        let common = common(self, name);
+        let common = common.iter().map(|(name, value)| (*name, value.as_str()));
+        ConsumerConfig::from_properties(common.chain(own.iter().copied()))
+    }
+
+    /// Returns a consumer with these settings. It is a violation if they are refused.
+    fn consumer(&self, name: &str, own: &[(&str, &str)]) -> Option<Consumer> {
+        let opened = self
+            .consumer_config(name, own)
+            .and_then(|config| Consumer::with_network(config, self.network(name)));
+        opened.map_err(|error| self.trace.violation(format_args!("{name}: {error}"))).ok()
     }
 
     pub(crate) async fn pause(&self, ms_max: u64) {
@@ -146,9 +226,9 @@ pub(crate) fn partitions() -> Vec<TopicPartition> {
 /// Settings that all clients have, patient enough for a restart and impatient enough for a run.
 fn common(workload: &Workload, name: &str) -> Vec<(&'static str, String)> {
     vec![
-        ("bootstrap.servers", workload.shape.bootstrap_servers()),
+        ("bootstrap.servers", workload.shape.bootstrap_servers(workload.dice.next())),
         ("client.id", name.to_owned()),
-        ("request.timeout.ms", "3000".to_owned()),
+        ("request.timeout.ms", REQUEST_TIMEOUT.as_millis().to_string()),
         ("default.api.timeout.ms", "8000".to_owned()),
         ("socket.connection.setup.timeout.ms", "2000".to_owned()),
         ("reconnect.backoff.max.ms", "300".to_owned()),

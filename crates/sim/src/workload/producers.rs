@@ -10,9 +10,9 @@ use crate::clock::START_MS;
 use crate::shape::Shape;
 
 /// The producer whose records come last, unlike any of the workload's.
-const WITNESS: u32 = 1000;
+pub(super) const WITNESS: u32 = u32::MAX;
 /// Their timestamp: not in the future of any broker, however its clock jumped.
-const OLD_MS: i64 = START_MS - 24 * 60 * 60 * 1000;
+pub(super) const OLD_MS: i64 = START_MS - 24 * 60 * 60 * 1000;
 /// Records that may wait for their acknowledgement.
 const UNACKNOWLEDGED_MAX: usize = 40;
 

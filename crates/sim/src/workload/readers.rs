@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use klamm_client::{Consumer, ConsumerConfig, Event, StartAt, TopicPartition};
+use klamm_client::{Consumer, Event, StartAt, TopicPartition};
 
-use super::{Workload, common, partitions};
+use super::{Workload, partitions};
 use crate::check::Reading;
 use crate::shape::Shape;
 
@@ -47,16 +47,12 @@ pub(crate) async fn audit(workload: &Workload) -> bool {
 
 /// A consumer without a group that tells where partitions end.
 pub(super) fn open(workload: &Workload, name: &str) -> Option<Consumer> {
-    let mut settings = common(workload, name);
-    settings.extend([
-        ("auto.offset.reset", "earliest".to_owned()),
-        ("enable.partition.eof", "true".to_owned()),
-        ("max.partition.fetch.bytes", workload.dice.pick(&["500", "4000", "1048576"]).to_string()),
-    ]);
-    let config =
-        ConsumerConfig::from_properties(settings.iter().map(|(name, value)| (*name, value.as_str())));
-    let opened = config.and_then(|config| Consumer::with_network(config, workload.network(name)));
-    opened.map_err(|error| workload.trace.violation(format_args!("{name}: {error}"))).ok()
+    let settings = [
+        ("auto.offset.reset", "earliest"),
+        ("enable.partition.eof", "true"),
+        ("max.partition.fetch.bytes", *workload.dice.pick(&["500", "4000", "1048576"])),
+    ];
+    workload.consumer(name, &settings)
 }
 
 struct Reader<'w> {

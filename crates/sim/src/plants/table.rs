@@ -1,0 +1,149 @@
+//! All bugs that can be planted, and the runs in which each one shows.
+
+use crate::schedule::Focus;
+use crate::shape::Shape;
+use crate::suite::Suite;
+
+/// A bug, and where to look for it.
+#[derive(Clone, Copy, Debug)]
+pub struct Description {
+    /// The bug.
+    pub plant: Plant,
+    /// Its name on the command line.
+    pub name: &'static str,
+    /// The fault that it stands for.
+    pub about: &'static str,
+    /// The clients that notice it.
+    pub suite: Suite,
+    /// The smallest cluster in which it shows.
+    pub shape: Shape,
+    /// The misfortunes that bring it out soonest.
+    pub focus: Focus,
+}
+
+macro_rules! plants {
+    ($($plant:ident, $name:literal, $suite:ident, $shape:ident, $focus:ident, $about:literal;)*) => {
+        /// A bug.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Plant {
+            $(#[doc = $about] $plant,)*
+        }
+
+        /// All bugs, in the order of [`Plant`].
+        pub const ALL: &[Description] = &[$(Description {
+            plant: Plant::$plant,
+            name: $name,
+            about: $about,
+            suite: Suite::$suite,
+            shape: Shape::$shape,
+            focus: Focus::$focus,
+        }),*];
+    };
+}
+
+plants! {
+    AckBeforeWrite, "ack-before-write", Records, One, Mixed,
+        "an acknowledged batch was never written";
+    LostFsync, "lost-fsync", Records, One, Power,
+        "a flush returns before the records are durable";
+    LostName, "lost-name", Records, One, Power,
+        "a new segment is flushed and its folder is not";
+    FlushIgnored, "flush-ignored", Records, One, Power,
+        "the high watermark rises before the flush that was asked for";
+    IndexOffByOne, "index-off-by-one", Records, One, Mixed,
+        "a look-up in the index finds the batch behind the one wanted";
+    TornBatchServed, "torn-batch-served", Records, One, Mixed,
+        "a batch is served half";
+    TailKept, "tail-kept", Records, One, Power,
+        "a torn batch is not cut off before the next append";
+    OffsetRegress, "offset-regress", Records, One, Failover,
+        "committed offsets go back when they are restored";
+    StaleGeneration, "stale-generation", Records, One, Mixed,
+        "a commit of an earlier generation is accepted";
+    TwoOwners, "two-owners", Records, One, Mixed,
+        "a partition belongs to two members of one generation";
+    DuplicateAccepted, "duplicate-accepted", Records, One, Failover,
+        "a retry is appended a second time";
+    DeletedTooFar, "deleted-too-far", Records, One, Mixed,
+        "DeleteRecords deletes records that it was not asked to";
+    WrongOffset, "wrong-offset", Records, One, Mixed,
+        "an acknowledgement names the offset behind the record";
+    WrongPartition, "wrong-partition", Records, One, Mixed,
+        "records are appended to another partition";
+    AcksAllAsOne, "acks-all-as-one", Records, Three, Failover,
+        "acks=all is answered before the followers have the records";
+    DivergenceUnchecked, "divergence-unchecked", Records, Three, Failover,
+        "followers keep what the new leader does not have";
+    TruncateToHighWatermark, "truncate-to-hw", Records, Three, Failover,
+        "followers of a new leader cut their logs to the high watermark they know";
+    VoteTwice, "vote-twice", Records, Three, Failover,
+        "a voter grants every vote it is asked for";
+    TwoLeaders, "two-leaders", Records, Three, Mixed,
+        "two brokers lead in one epoch";
+    HighWatermarkBack, "high-watermark-back", Records, Three, Mixed,
+        "a consumer is told a lower high watermark than before";
+    ReplicaAltered, "replica-altered", Records, Three, Mixed,
+        "a follower stores something else than its leader";
+    UncleanElection, "unclean-election", Records, Separate, Failover,
+        "a replica that is not in sync is elected";
+    MinIsrIgnored, "min-isr-ignored", Records, Separate, Failover,
+        "acks=all needs one replica in sync where two were asked for";
+    MetadataNotFlushed, "metadata-not-flushed", Records, Three, Power,
+        "metadata counts before it is durable";
+    VoteForgotten, "vote-forgotten", Records, Three, Mixed,
+        "a vote is not stored before it is given";
+    CrashUnnoticed, "crash-unnoticed", Records, Three, Unflushed,
+        "a broker that lost records stays in the ISR when it returns";
+    StaleIsr, "stale-isr", Records, Three, Failover,
+        "the ISR keeps replicas that are behind";
+    AbortCommits, "abort-commits", Transactions, One, Mixed,
+        "an aborted transaction is committed";
+    AbortForgotten, "abort-forgotten", Transactions, One, Mixed,
+        "a fetch does not name the aborted transactions";
+    OpenTransactionServed, "open-transaction-served", Transactions, One, Mixed,
+        "read_committed reads beyond the last stable offset";
+    FencedProducerWrites, "fenced-producer-writes", Transactions, One, Mixed,
+        "records of a fenced producer are accepted";
+    FencedProducerCommits, "fenced-producer-commits", Transactions, One, Mixed,
+        "an offset is committed by a fenced producer";
+    FencedMemberCommits, "fenced-member-commits", Transactions, One, Mixed,
+        "a transaction commits offsets of a member that its group has dropped";
+    UnstableOffsetServed, "unstable-offset-served", Transactions, One, Mixed,
+        "OffsetFetch does not wait for an open transaction";
+    MarkerLost, "marker-lost", Transactions, Three, Failover,
+        "markers are lost after a failover of the coordinator";
+    HalfCommitted, "half-committed", Transactions, Three, Mixed,
+        "a committed transaction is aborted on one broker";
+    StaleMemberEpoch, "stale-member-epoch", Groups, One, Mixed,
+        "a commit with a stale member epoch is accepted";
+    RevocationSkipped, "revocation-skipped", Groups, One, Mixed,
+        "a partition is assigned before its owner has given it up";
+    TwoOwnersInEpoch, "two-owners-in-epoch", Groups, One, Mixed,
+        "a partition belongs to two members of one epoch";
+    ReleasedRecordLost, "released-record-lost", Shares, One, Mixed,
+        "a released record is never delivered again";
+    AcceptanceForgotten, "acceptance-forgotten", Shares, One, Mixed,
+        "an accepted record is delivered again";
+    DeliveryLimitIgnored, "delivery-limit-ignored", Shares, One, Mixed,
+        "a record is delivered more often than its group allows";
+    ShareStateLost, "share-state-lost", Shares, Three, Failover,
+        "a new leader loads a share partition without its acknowledgements";
+    TaskActiveTwice, "task-active-twice", Streams, One, Mixed,
+        "a task is active on two members of one epoch";
+    FencedInstanceCommits, "fenced-instance-commits", Streams, One, Mixed,
+        "a fenced Streams instance commits its transaction";
+    AbortedCounted, "aborted-counted", Streams, One, Mixed,
+        "a Streams application processes aborted records";
+}
+
+impl Plant {
+    /// Returns the bug of that name.
+    pub fn named(name: &str) -> Option<Self> {
+        ALL.iter().find(|known| known.name == name).map(|known| known.plant)
+    }
+
+    /// Returns its row of [`ALL`].
+    pub fn description(self) -> &'static Description {
+        &ALL[self as usize]
+    }
+}

@@ -1,0 +1,31 @@
+//! The suites: which clients a run has, and so which promises it checks.
+
+/// Which clients a run has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum Suite {
+    /// Producers, consumers, classic groups and administration.
+    Records,
+    /// Transactional producers that fence each other, copiers, and `read_committed` consumers.
+    Transactions,
+    /// Groups of the consumer protocol (KIP-848), and a group that migrates between the protocols.
+    Groups,
+    /// A share group whose members accept, release and reject records.
+    Shares,
+    /// A Streams application with exactly-once, in a streams group.
+    Streams,
+}
+
+impl Suite {
+    /// All suites.
+    pub const ALL: [Self; 5] = [Self::Records, Self::Transactions, Self::Groups, Self::Shares, Self::Streams];
+
+    /// Returns the suite of a seed when none is asked for: they take turns.
+    pub fn of_seed(seed: u64) -> Self {
+        Self::ALL[(seed % Self::ALL.len() as u64) as usize]
+    }
+
+    /// Whether its records are written in transactions.
+    pub(crate) fn is_transactional(self) -> bool {
+        matches!(self, Self::Transactions | Self::Streams)
+    }
+}

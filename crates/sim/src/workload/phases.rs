@@ -1,0 +1,86 @@
+//! Before and after the misfortunes: a suite prepares the cluster, catches up, and is audited.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use super::admin::{self, Admin};
+use super::{Workload, committed, copiers, members, readers, sharers, streams, writers};
+use crate::suite::Suite;
+
+/// How long a cluster may take to become well, and how often that is checked.
+const RECOVERY: Duration = Duration::from_secs(60);
+const RECOVERY_PAUSE: Duration = Duration::from_millis(500);
+
+impl Workload {
+    /// Creates the topics, and changes the settings that the suite needs.
+    pub(crate) async fn prepare(&self) -> Result<(), String> {
+        let admin = Admin::open(self).ok_or("no client")?;
+        admin::create_topics(self, &admin).await?;
+        match self.suite {
+            Suite::Records | Suite::Groups => return Ok(()),
+            Suite::Transactions => writers::prepare(self, &admin).await?,
+            Suite::Shares => sharers::prepare(self, &admin).await?,
+            Suite::Streams => streams::prepare(self, &admin).await?,
+        }
+        // Brokers learn of a change after it is answered.
+        sleep(Duration::from_secs(1)).await;
+        Ok(())
+    }
+
+    /// Lets new clients finish the work of those that have ended.
+    pub(crate) async fn catch_up(&self) -> Result<(), String> {
+        match self.suite {
+            Suite::Records | Suite::Shares => Ok(()),
+            Suite::Groups => members::converge(self).await,
+            Suite::Transactions | Suite::Streams => tokio::select! {
+                biased;
+                audited = committed::audit(self) => audited,
+                never = self.process() => never,
+            },
+        }
+    }
+
+    /// Waits until all replicas are in sync, and reads everything once more.
+    pub(crate) async fn audit(&self) -> Result<(), String> {
+        admin::wait_for_sync(self).await?;
+        if self.suite.is_transactional() {
+            return committed::audit(self).await;
+        }
+        if !readers::audit(self).await {
+            return Err("not everything can be read".to_owned());
+        }
+        if self.suite == Suite::Shares { sharers::audit(self).await } else { Ok(()) }
+    }
+
+    /// Turns input into output, with a new client after each failure.
+    async fn process(&self) -> ! {
+        loop {
+            let name = self.name("finisher");
+            let ended = match self.suite {
+                Suite::Streams => streams::process(self, &name, None).await,
+                _ => copiers::copy(self, &name).await,
+            };
+            self.note_end(&name, ended);
+            sleep(RECOVERY_PAUSE).await;
+        }
+    }
+}
+
+/// Repeats a check until it passes. Returns its last error if the time for a recovery is over.
+pub(super) async fn eventually(
+    workload: &Workload,
+    mut check: impl AsyncFnMut() -> Result<(), String>,
+) -> Result<(), String> {
+    let deadline = Instant::now() + RECOVERY;
+    while let Err(wrong) = check().await {
+        if Instant::now() >= deadline {
+            return Err(format!("long after the last misfortune: {wrong}"));
+        }
+        if workload.trace.is_violated() {
+            break;
+        }
+        sleep(RECOVERY_PAUSE).await;
+    }
+    Ok(())
+}

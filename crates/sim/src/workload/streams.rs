@@ -1,0 +1,120 @@
+//! Instances of a Streams application with exactly-once: they stop, crash, and stall until they are fenced.
+//!
+//! The application repartitions the input by a new key and keeps a tally for each key in a store.
+
+use std::error::Error;
+use std::path::Path;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use klamm_broker::environment::Random;
+use klamm_client::{ConfigError, Consumer, ConsumerConfig, Producer, ProducerConfig};
+use klamm_streams::{Environment, Streams, StreamsBuilder, StreamsConfig, Topology, TopologyError};
+use tempfile::TempDir;
+use tokio::time::timeout;
+
+use super::admin::Admin;
+use super::{INPUT, OUTPUT, Workload, common};
+use crate::check::{EMPTY_TALLY, Stamp, key_of, tally};
+use crate::clock::START_MS;
+
+const APPLICATION: &str = "tallies";
+
+/// Gives the group standby tasks, if the seed says so.
+pub(super) async fn prepare(workload: &Workload, admin: &Admin) -> Result<(), String> {
+    admin
+        .configure_group(APPLICATION, &[("streams.num.standby.replicas", *workload.dice.pick(&["0", "1"]))])
+        .await
+}
+
+/// Runs one instance after the other, until the workload stops.
+pub(super) async fn run(workload: Workload) {
+    // Stores have no simulated disk. A real folder outlives crashes, and nothing of it depends on time.
+    let folder = workload.dice.percent(30).then(|| TempDir::new().expect("the temporary folder is writable"));
+    while !workload.is_stopping() {
+        workload.pause(1500).await;
+        let name = workload.name("instance");
+        workload.live(&name, process(&workload, &name, folder.as_ref().map(TempDir::path))).await;
+    }
+}
+
+/// Runs an instance until the dice close it. No failure of the cluster may end it.
+pub(super) async fn process(
+    workload: &Workload,
+    name: &str,
+    folder: Option<&Path>,
+) -> Result<(), Box<dyn Error>> {
+    let instance = Instance { workload: workload.clone(), name: name.to_owned() };
+    let (streams, thread) =
+        Streams::on_this_thread(topology()?, config(workload, name, folder)?, Arc::new(instance))?;
+    let mut thread = pin!(thread);
+    while workload.is_stopping() || !workload.dice.percent(3) {
+        if timeout(Duration::from_millis(workload.dice.below(600)), &mut thread).await.is_ok() {
+            let reason = streams.close().await;
+            workload.trace.violation(format_args!("{name} gives up: {reason:?}"));
+            return Ok(());
+        }
+        workload.maybe_stall(name, 5).await;
+    }
+    workload.trace.note(format_args!("{name} closes"));
+    Ok(tokio::join!(streams.close(), thread).0?)
+}
+
+fn topology() -> Result<Topology, TopologyError> {
+    let stamp = |value: &[u8]| Stamp::parse(value).expect("all values of a run are stamps");
+    let builder = StreamsBuilder::new();
+    builder
+        .stream::<String, Vec<u8>>(INPUT)
+        .group_by(move |_, value| key_of(stamp(value)))
+        .aggregate(
+            || EMPTY_TALLY.value(0),
+            move |_, value, before| tally(stamp(&before), stamp(value)).value(0),
+            "tallies",
+        )
+        .to_stream()
+        .to(OUTPUT);
+    builder.build()
+}
+
+fn config(workload: &Workload, name: &str, folder: Option<&Path>) -> Result<StreamsConfig, TopologyError> {
+    let mut config = StreamsConfig::new(APPLICATION, workload.shape.bootstrap_servers(0));
+    common(workload, name).iter().try_for_each(|(name, value)| config.set(name, value))?;
+    let settings = [
+        ("processing.guarantee", "exactly_once_v2"),
+        ("state.dir", folder.and_then(Path::to_str).unwrap_or_default()),
+        ("statestore.uncommitted.max.bytes", *workload.dice.pick(&["300", "100000"])),
+        ("repartition.purge.interval.ms", "3000"),
+        ("commit.interval.ms", *workload.dice.pick(&["100", "500"])),
+        ("statestore.cache.max.bytes", *workload.dice.pick(&["0", "100000"])),
+        ("transaction.timeout.ms", *workload.dice.pick(&["2000", "6000"])),
+        ("max.poll.interval.ms", "8000"),
+        ("max.block.ms", "5000"),
+    ];
+    settings.into_iter().try_for_each(|(name, value)| config.set(name, value))?;
+    Ok(config)
+}
+
+/// The world as an instance sees it.
+struct Instance {
+    workload: Workload,
+    name: String,
+}
+
+impl Environment for Instance {
+    fn consumer(&self, config: ConsumerConfig) -> Result<Consumer, ConfigError> {
+        Consumer::with_network(config, self.workload.network(&self.name))
+    }
+
+    fn producer(&self, config: ProducerConfig) -> Result<Producer, ConfigError> {
+        Producer::with_network(config, self.workload.network(&self.name))
+    }
+
+    fn now_ms(&self) -> i64 {
+        START_MS + self.workload.trace.now_ms() as i64
+    }
+
+    fn random(&self) -> u128 {
+        self.workload.dice.next_u128()
+    }
+}
