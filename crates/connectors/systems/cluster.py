@@ -10,7 +10,7 @@ from typing import Any
 
 from servers import PASSWORD, Postgres, Server, http, program, run, until
 
-KLAMM = program(os.environ.get("KLAMM", "klamm"), "cargo install --path crates/klamm, or set KLAMM")
+KLAMM = program(os.environ.get("KLAMM", "klamm"), "cargo install --path crates/klamm --features all-connectors")
 
 Settings = Mapping[str, object]
 
