@@ -13,11 +13,20 @@ pub fn fetch(peers: &Path) -> Result<PathBuf, String> {
     let python = folder.join("bin/python");
     if !imports(&python) {
         fetch_step(Command::new("python3").args(["-m", "venv"]).arg(&folder), "python3 with venv is needed")?;
-        let mut pip = Command::new(&python);
-        pip.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check", PACKAGE]);
-        fetch_step(&mut pip, "confluent-kafka could not be fetched with pip")?;
+        install(&python, PACKAGE)?;
     }
     Ok(python)
+}
+
+/// Adds the libraries that the package's serializers for a schema registry need.
+pub fn add_serializers(python: &Path) -> Result<(), String> {
+    install(python, &PACKAGE.replace("==", "[avro,json,protobuf]=="))
+}
+
+fn install(python: &Path, package: &str) -> Result<(), String> {
+    let mut pip = Command::new(python);
+    pip.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check", package]);
+    fetch_step(&mut pip, &format!("{package} could not be fetched with pip"))
 }
 
 fn imports(python: &Path) -> bool {

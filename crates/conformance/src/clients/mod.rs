@@ -12,6 +12,7 @@ mod kcat;
 mod mixed;
 mod numbered;
 mod python;
+mod registry;
 mod rust_crates;
 mod sigkill;
 mod streams;
@@ -25,6 +26,7 @@ pub(crate) fn all() -> Vec<Check> {
         coordinators::CHECKS,
         franz_go::CHECKS,
         rust_crates::CHECKS,
+        registry::CHECKS,
         streams::CHECKS,
         folders::CHECKS,
         sigkill::CHECKS,

@@ -1,0 +1,58 @@
+//! Unmodified serializers of other languages against `klamm registry`.
+
+use std::io::{BufRead, BufReader};
+use std::process::{Command, Stdio};
+
+use super::python;
+use crate::check::{Check, Fault, Needs, Verdict};
+use crate::nodes::Software;
+use crate::program::Background;
+use crate::stage::Stage;
+
+pub(crate) const CHECKS: &[Check] = &[
+    Check::new("schema-registry", "confluent-kafka-serializers", Needs::Broker, confluent_kafka),
+    Check::new("schema-registry", "franz-go-sr", Needs::Broker, franz_go),
+];
+
+const GO_MODULE: &str = "module check\n\ngo 1.25\n\nrequire github.com/twmb/franz-go/pkg/sr v1.9.0\n";
+
+/// Avro, JSON Schema and Protobuf through a topic, both ways between Python and the command line.
+fn confluent_kafka(stage: &Stage<'_>) -> Verdict {
+    let (_registry, url) = start(stage)?;
+    klamm_peers::python::add_serializers(stage.peers.python()?).map_err(Fault::Skipped)?;
+    let args = [stage.bootstrap, &url, &stage.own("topic"), &binary(stage)?];
+    python::run(stage, "serializers.py", include_str!("serializers.py"), &args).map(drop)
+}
+
+fn franz_go(stage: &Stage<'_>) -> Verdict {
+    let (_registry, url) = start(stage)?;
+    stage.file("go.mod", GO_MODULE)?;
+    stage.file("main.go", include_str!("main.go"))?;
+    let mut fetch = Command::new("go");
+    fetch.args(["mod", "tidy"]).current_dir(stage.scratch());
+    klamm_peers::fetch_step(&mut fetch, "franz-go could not be fetched with go").map_err(Fault::Skipped)?;
+    stage.run(Command::new("go").args(["run", ".", &url]).current_dir(stage.scratch()), "").map(drop)
+}
+
+fn binary(stage: &Stage<'_>) -> Verdict<String> {
+    match stage.software {
+        Some(Software::Klamm(binary)) => Ok(binary.display().to_string()),
+        _ => Err(Fault::Skipped("the registry is part of Klamm's binary".to_owned())),
+    }
+}
+
+/// Starts a registry with a topic and a group of its own, and returns its URL.
+fn start(stage: &Stage<'_>) -> Verdict<(Background, String)> {
+    let mut command = Command::new(binary(stage)?);
+    command.args(["registry", "--listen", "127.0.0.1:0", "--bootstrap-server", stage.bootstrap]);
+    for setting in ["kafkastore.topic", "schema.registry.group.id"] {
+        command.arg("--set").arg(format!("{setting}={}", stage.own("schemas")));
+    }
+    let mut registry = Background::new(command.stderr(Stdio::piped()))?;
+    let lines =
+        registry.child.stderr.iter_mut().flat_map(|log| BufReader::new(log).lines().map_while(Result::ok));
+    let mut said = String::new();
+    let url =
+        lines.inspect(|line| said += line).find_map(|line| Some(line.split_once(" serves ")?.1.to_owned()));
+    Ok((registry, url.ok_or_else(|| Fault::failed("the registry to start", said))?))
+}
