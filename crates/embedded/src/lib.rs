@@ -8,6 +8,7 @@
 //! It is the real broker on threads of its own, with a temporary folder and a free port, so it works with any client and any
 //! runtime. Dropping the value ends the threads and removes the folder.
 
+mod disk;
 mod node;
 
 use klamm_broker::environment::{Random, SystemRandom};
@@ -30,7 +31,7 @@ pub struct Cluster {
 /// Why a node did not start or stop.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// A setting is unknown or wrong.
+    /// A setting is wrong.
     #[error("{0}")]
     Settings(String),
     /// The system gave no folder, port or thread.

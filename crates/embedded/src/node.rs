@@ -161,7 +161,7 @@ async fn serve(
 fn environment(threads: &Threads) -> Environment {
     Environment {
         network: Arc::new(klamm_net::TcpNetwork),
-        disk: Arc::new(klamm_log::disk::RealDisk),
+        disk: Arc::new(crate::disk::UnsyncedDisk),
         clock: Arc::new(SystemClock),
         random: Arc::new(SystemRandom),
         executors: threads.0.clone(),
