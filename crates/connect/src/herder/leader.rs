@@ -42,11 +42,16 @@ impl Herder {
         let is_proven = std::mem::replace(&mut writer.rebalance, rebalance) < rebalance;
         if self.settings.exactly_once != ExactlyOnce::Disabled && writer.producer.is_none() {
             if !is_proven {
-                self.rejoin.notify_one();
+                if !self.role.borrow().is_rebalancing {
+                    self.rejoin.notify_one();
+                }
                 return Err(Refusal::Forward(None));
             }
             let id = format!("connect-cluster-{}", self.settings.group);
-            writer.producer = Some(Box::pin(self.clients(None).producer(&id, Some(id.clone()))).await?);
+            let producer = Box::pin(self.clients(None).producer(&id, Some(id.clone()))).await;
+            writer.producer = Some(
+                producer.inspect_err(|error| tracing::error!("the leader cannot write configs: {error}"))?,
+            );
         }
         self.configs.refresh().await?;
         Ok(Lead { herder: self, writer })

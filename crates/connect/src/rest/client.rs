@@ -5,6 +5,7 @@ use serde_json::Value;
 
 use super::JSON;
 use crate::limits::REQUEST_TIMEOUT;
+use crate::validation::BAD_REQUEST;
 use crate::{Context, Error};
 
 /// Calls the REST API of a Klamm or Kafka Connect worker.
@@ -68,7 +69,9 @@ impl RestClient {
         let body = if bytes.is_empty() { Some(Value::Null) } else { serde_json::from_slice(&bytes).ok() };
         let message = match body {
             Some(body) if status.is_success() => return Ok(body),
-            Some(ref body) if let Some(message) = body["message"].as_str() => message.to_owned(),
+            Some(ref body) if let Some(message) = body["message"].as_str() => {
+                message.trim_start_matches(&format!("{BAD_REQUEST}: ")).to_owned()
+            }
             _ => format!("{worker} answered {status} without Connect's JSON"),
         };
         let is_passing = matches!(status.as_u16(), 409 | 500)

@@ -57,6 +57,10 @@ pub(super) async fn resume(request: &Request) -> Answer {
     set_target(request, TargetState::Started).await
 }
 
+pub(super) async fn stop(request: &Request) -> Answer {
+    set_target(request, TargetState::Stopped).await
+}
+
 /// Kafka lets any worker write this. Here the leader does, so a resume cannot overtake a change of offsets.
 async fn set_target(request: &Request, target: TargetState) -> Answer {
     let name = request.name();
@@ -67,10 +71,6 @@ async fn set_target(request: &Request, target: TargetState) -> Answer {
     records.push(target_record(name, target));
     lead.write(&records).await?;
     Ok(empty(status))
-}
-
-pub(super) async fn stop(request: &Request) -> Answer {
-    set_target(request, TargetState::Stopped).await
 }
 
 pub(super) async fn restart(request: &Request) -> Answer {

@@ -19,7 +19,7 @@ use crate::{Error, Plugin, Plugins};
 /// Settings as a request has them: a value may be null.
 pub(crate) type Submitted = BTreeMap<String, Option<String>>;
 
-const BAD_REQUEST: &str = "org.apache.kafka.connect.runtime.rest.errors.BadRequestException";
+pub(crate) const BAD_REQUEST: &str = "org.apache.kafka.connect.runtime.rest.errors.BadRequestException";
 const DEAD_LETTERS: &str = "errors.deadletterqueue.topic.name";
 
 /// Returns the settings to store, or all that is wrong with them.

@@ -1,5 +1,6 @@
 //! The differences from Kafka Connect that the replay accepts. Each rule changes what is expected, and says why.
 
+use regex::Regex;
 use serde_json::{Value, json};
 
 use super::{Scenario, flaky, text};
@@ -9,12 +10,6 @@ const MIRROR: &str = "org.apache.kafka.connect.mirror.";
 
 /// Returns the pattern that a recorded text has to match.
 pub(super) fn of_text(recorded: &str) -> String {
-    // The broker has its own words for a refusal, and Java lists the choices in another order in each run.
-    for cue in ["Unable to replicate the partition", "(case insensitive): "] {
-        if let Some((start, _)) = recorded.split_once(cue) {
-            return format!("{start}<any>");
-        }
-    }
     // A trace has no Java frames, and causes outside of Connect are in the words of other libraries.
     if recorded.contains("<frames>") {
         let plain = recorded.replace("<frames>", "");
@@ -22,7 +17,13 @@ pub(super) fn of_text(recorded: &str) -> String {
             .trim_end_matches('\n')
             .split("\nCaused by: ")
             .take_while(|it| it.starts_with("org.apache.kafka.connect."));
-        return own.collect::<Vec<_>>().join("\nCaused by: ") + "<any>";
+        return of_text(&own.collect::<Vec<_>>().join("\nCaused by: ")) + "<any>";
+    }
+    // The broker has its own words for a refusal, and Java lists the choices in another order in each run.
+    for cue in ["Unable to replicate the partition", "(case insensitive): "] {
+        if let Some((start, _)) = recorded.split_once(cue) {
+            return format!("{start}<any>");
+        }
     }
     // The connectors on offer are listed by name. Kafka adds the exception's class from the second request on.
     if let Some((start, _)) = recorded.split_once("PluginDesc{") {
@@ -86,6 +87,7 @@ impl Scenario {
                 *topic = json!("<any>");
             }
         }
+        hide_secrets(request, recorded);
         if self.is_standalone() {
             adjust_standalone(path, recorded, actual);
         }
@@ -113,5 +115,17 @@ fn adjust_standalone(path: &str, recorded: &mut Value, actual: &Value) {
     // Used topics are never listed.
     if path.ends_with("/topics") {
         recorded["body"] = actual["body"].clone();
+    }
+}
+
+/// Kafka 4.3.1 shows the value of a config provider in an error. Kafka 4.4 and Klamm hide it.
+fn hide_secrets(request: &Value, recorded: &mut Value) {
+    let body: Value = text(&request["body"]).parse().unwrap_or_default();
+    let settings = body.get("config").unwrap_or(&body).as_object().into_iter().flatten();
+    for (name, _) in settings.filter(|(_, value)| text(value).contains("${file:")) {
+        let shown =
+            Regex::new(&format!(r#"Invalid value [^"$\\]* for configuration {name}: [^"\\]*"#)).unwrap();
+        let hidden = format!("Invalid value for configuration '{name}': <any>");
+        *recorded = shown.replace_all(&recorded.to_string(), hidden).parse().unwrap();
     }
 }

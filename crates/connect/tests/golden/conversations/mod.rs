@@ -51,7 +51,11 @@ async fn conversations_and_internal_topics_are_kafka_connects() {
 async fn replay(path: PathBuf) -> Vec<String> {
     let mut scenario = Scenario::new(&path).await;
     let mut complaints = Vec::new();
-    for (line, step) in (1..).zip(scenario.steps.clone()).skip(1) {
+    for (line, mut step) in (1..).zip(scenario.steps.clone()).skip(1) {
+        // A read that the recording slept for is repeated instead.
+        if scenario.steps[line - 2]["sleep_ms"].is_number() && step["request"]["method"] == "GET" {
+            step["until"] = true.into();
+        }
         if let Err(complaint) = scenario.step(&step).await {
             complaints.push(format!("{}:{line}: {complaint}", scenario.name));
         }

@@ -3,7 +3,7 @@
 use std::fs;
 
 use klamm_client::{NewTopic, Producer, ProducerConfig, ProducerRecord};
-use klamm_connect::{Plugins, Worker};
+use klamm_connect::{Plugins, RestClient, Worker};
 use serde_json::json;
 
 use super::{wait_for, wait_for_file, worker};
@@ -142,4 +142,36 @@ async fn a_standalone_worker_continues_where_it_stopped_and_shares_its_file_with
         wait_for_file(&output, lines).await;
         worker.stop().await;
     }
+}
+
+#[tokio::test]
+async fn paused_tasks_move_nothing_and_catch_up_when_resumed() {
+    let broker = Broker::start().await;
+    let (worker, input) = (worker(&broker, &[]).await, broker.path("in"));
+    let client = RestClient::new(worker.url()).unwrap();
+    fs::write(&input, "a\n").unwrap();
+    // The running pair shows when the paused connectors would have moved the second line.
+    for name in ["running", "paused"] {
+        let source = [("connector.class", "FileStreamSource"), ("file", &input), ("topic", name)];
+        let sink =
+            [("connector.class", "FileStreamSink"), ("file", &broker.path(name)), ("topics", "running")];
+        worker.put_connector(&format!("{name}-source"), settings(&source)).await.unwrap();
+        wait_for(&worker, [&format!("{name}-source"), "offsets"], "position").await;
+        worker.put_connector(&format!("{name}-sink"), settings(&sink)).await.unwrap();
+        wait_for_file(&broker.path(name), "a\n").await;
+    }
+    let set = async |action, state| {
+        for name in ["paused-source", "paused-sink"] {
+            client.call("PUT", &["connectors", name, action], "", None).await.unwrap();
+            wait_for(&worker, [name, "status"], &format!(r#""id":0,"state":"{state}""#)).await;
+        }
+    };
+    set("pause", "PAUSED").await;
+    fs::write(&input, "a\nb\n").unwrap();
+    wait_for(&worker, ["running-sink", "offsets"], r#""kafka_offset":2"#).await;
+    assert_eq!(broker.read("paused").await.len(), 1);
+    assert_eq!(fs::read_to_string(broker.path("paused")).unwrap(), "a\n");
+    set("resume", "RUNNING").await;
+    wait_for(&worker, ["paused-source", "offsets"], r#""position":4"#).await;
+    wait_for_file(&broker.path("paused"), "a\nb\n").await;
 }
