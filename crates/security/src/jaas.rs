@@ -154,6 +154,17 @@ mod tests {
     }
 
     #[test]
+    fn any_password_survives_quoting_and_any_text_is_judged() {
+        const PIECES: [&str; 10] = ["a", "ü", " ", "=", ";", "\"", "'", "\\", "/", "*"];
+        for number in 0..10_000 {
+            let text = [1, 10, 100, 1000].map(|place| PIECES[number / place % 10]).concat();
+            let quoted = text.replace('\\', "\\\\").replace('"', "\\\"");
+            assert_eq!(parse(&format!("M required p=\"{quoted}\";")).unwrap()[0].option("p"), Some(&*text));
+            assert!(parse(&format!("M required {text}")).is_err() || text.contains(';'), "{text}");
+        }
+    }
+
+    #[test]
     fn what_is_wrong_is_told_without_secrets() {
         let cases = [
             ("M required a=\"b\"", JaasError::NoEnd),

@@ -1,10 +1,12 @@
 #!/bin/bash
-# Makes the stores in this folder with OpenSSL 3.0 and keytool. The keys protect nothing.
+# Makes the stores in this folder with OpenSSL 3.0, keytool and faketime. The keys protect nothing.
 set -euo pipefail
 cd "$(dirname "$0")"
 rm -f ./*.pem ./*.p12 ./*.jks
 key=(-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -utf8)
 days=36500
+# Validity begins long ago, so that the tests do not depend on the clock of the machine that ran this.
+openssl() { faketime 2020-01-01 openssl "$@"; }
 
 # self NAME SUBJECT [OPTION...]: a self-signed certificate
 self() { openssl req -x509 "${key[@]}" -days $days -subj "$2" -keyout "$1.pem" -out "$1.pem" "${@:3}"; }
@@ -23,7 +25,7 @@ self self-signed /CN=localhost
 self constrained /CN=constrained -addext 'nameConstraints=permitted;DNS:example.test'
 issue intermediate ca /CN=intermediate basicConstraints=CA:TRUE
 issue version-1 ca /CN=localhost
-days=-1 issue version-1-expired ca /CN=localhost
+days=1 issue version-1-expired ca /CN=localhost
 issue version-1-forged impostor /CN=localhost
 issue version-1-of-leaf version-1 /CN=localhost
 issue version-1-constrained constrained /CN=localhost
