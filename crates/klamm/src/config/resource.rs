@@ -129,7 +129,11 @@ pub(crate) fn scope_of(kind: ResourceType) -> Option<Scope> {
 
 /// A change that was made, for its report.
 pub(crate) fn describe_change(alter: &AlterConfig) -> String {
+    let named = klamm_config::classify(&alter.name);
+    let is_secret =
+        matches!(named, Name::Known(setting) | Name::OfListener(setting) if setting.is_sensitive());
     match &alter.change {
+        ConfigChange::Set(_) if is_secret => format!("{}=(hidden)", alter.name),
         ConfigChange::Set(value) => format!("{}={value}", alter.name),
         ConfigChange::Delete => format!("{} deleted", alter.name),
         ConfigChange::Append(value) => format!("{} has {value} more", alter.name),
