@@ -155,6 +155,11 @@ pub enum RequestError {
 }
 
 impl RequestError {
+    /// Returns whether the cause is a [`ConnectError::is_authentication`].
+    pub fn is_authentication(&self) -> bool {
+        matches!(self, Self::Connect(error) if error.is_authentication())
+    }
+
     /// Whether the same request may succeed later, perhaps with another broker.
     pub fn is_retriable(&self) -> bool {
         match self {

@@ -57,6 +57,8 @@ struct Slot {
     connection: Option<Connection>,
     backoff: Backoff,
     not_before: Instant,
+    /// Whether authentication failed in the last attempt.
+    is_refused: bool,
 }
 
 /// Connections and metadata of one cluster, shared by everything a client does.
@@ -170,6 +172,7 @@ impl Cluster {
                 connection: None,
                 backoff: Backoff::new(self.config.reconnect_backoff_ms, self.config.reconnect_backoff_max_ms),
                 not_before: Instant::now(),
+                is_refused: false,
             }))
         }));
         let mut slot = slot.lock().await;
@@ -181,12 +184,18 @@ impl Cluster {
         match Connection::open(&*self.network, name, &self.config, &self.security).await {
             Ok(connection) => {
                 slot.backoff.reset();
+                slot.is_refused = false;
                 slot.connection = Some(connection.clone());
                 Ok(connection)
             }
             Err(error) => {
                 slot.not_before = Instant::now() + slot.backoff.next();
                 slot.connection = None;
+                // A running client retries in the background, where no caller sees the error.
+                let was_refused = std::mem::replace(&mut slot.is_refused, error.is_authentication());
+                if slot.is_refused && !was_refused && self.metadata().generation > 0 {
+                    tracing::warn!("{error}");
+                }
                 Err(error)
             }
         }

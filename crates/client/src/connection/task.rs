@@ -81,7 +81,7 @@ pub(super) async fn run(
             Ok(Ok(Pause::Unused)) => return,
             Ok(Ok(Pause::LoginDue)) => match task.link.log_in(login_timeout).await {
                 Ok(()) => task.awaits_login = false,
-                Err(error) => return tracing::warn!("the SASL session was not renewed: {error}"),
+                Err(error) => return tracing::debug!(%error, "SASL session not renewed"),
             },
             Ok(Err(error)) => {
                 tracing::debug!(%error, "connection lost");

@@ -265,6 +265,10 @@ impl Driver {
                     (Err(error), _) => {
                         tracing::debug!(%error, "metadata not refreshed");
                         self.wants_refresh = true;
+                        // Every retry is refused again, so the notices must not pile up.
+                        if error.is_authentication() && self.shared.state.lock().notices.is_empty() {
+                            self.report(error.into());
+                        }
                     }
                 }
             }

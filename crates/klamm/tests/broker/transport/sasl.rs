@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use klamm_client::{Admin, AdminConfig};
+use klamm_client::{Admin, AdminConfig, ConsumeError, Consumer, ConsumerConfig, StartAt, TopicPartition};
 
 use super::site::{ALICE, PATIENCE, PLAIN_USERS, Site};
 
@@ -26,7 +26,10 @@ fn commands_log_in_or_say_why_they_cannot() {
     for (right, wrong, reason) in cases {
         site.client(&node, &ALICE.replace(right, wrong)).assert_fails("topic list", reason);
     }
-    assert!(!node.log().contains("-secret"));
+    let printed = site
+        .client(&node, ALICE)
+        .out("config set --broker 1 listener.name.secured.ssl.key.password=key-secret");
+    assert!(!(printed + &node.log()).contains("-secret"));
 }
 
 #[tokio::test]
@@ -42,6 +45,11 @@ async fn a_session_is_renewed_on_its_connection_until_the_user_is_removed() {
     {
         config.set(name.trim(), value).unwrap();
     }
+    site.client(&node, ALICE).assert_round_trip("orders", 1);
+    let mut consumer =
+        Consumer::new(ConsumerConfig { client: config.client.clone(), ..Default::default() }).unwrap();
+    consumer.assign([(TopicPartition::new("orders", 0), StartAt::Earliest)]).unwrap();
+    consumer.next().await.unwrap();
     let (admin, start) = (Admin::new(config), Instant::now());
     while !node.log().contains("has renewed its session as User:alice") {
         let (one, other) = tokio::join!(admin.describe_cluster(false), admin.describe_cluster(false));
@@ -51,14 +59,15 @@ async fn a_session_is_renewed_on_its_connection_until_the_user_is_removed() {
     // Whether this command sees its own success depends on when the listener reloads.
     site.client(&node, ALICE)
         .run("config set --broker 1 listener.name.secured.plain.sasl.jaas.config=M\trequired;", "");
-    let error = loop {
-        match admin.describe_cluster(false).await {
-            Ok(_) => assert!(start.elapsed() < PATIENCE, "the session outlives its user"),
-            Err(error) => break error.to_string(),
+    let refusal = async {
+        loop {
+            if let Err(error) = consumer.next().await {
+                break error;
+            }
         }
-        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
     };
-    assert!(error.contains("Invalid username or password"), "{error}");
+    let error = tokio::time::timeout(PATIENCE, refusal).await.expect("the session ends with its user");
+    assert!(matches!(&error, ConsumeError::Request(error) if error.is_authentication()), "{error}");
 }
 
 #[test]
