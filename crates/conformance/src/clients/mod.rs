@@ -14,6 +14,7 @@ mod numbered;
 mod python;
 mod registry;
 mod rust_crates;
+mod security;
 mod sigkill;
 mod streams;
 
@@ -30,6 +31,7 @@ pub(crate) fn all() -> Vec<Check> {
         streams::CHECKS,
         folders::CHECKS,
         sigkill::CHECKS,
+        security::CHECKS,
         hostile::CHECKS,
         mixed::CHECKS,
     ]

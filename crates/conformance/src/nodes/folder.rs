@@ -58,6 +58,11 @@ impl NodeFolder {
         self.root.join("server.properties")
     }
 
+    /// The keys that sign bearer tokens, for checks that have some.
+    pub(crate) fn jwks(&self) -> PathBuf {
+        self.root.join("jwks.json")
+    }
+
     /// What the nodes that ran here wrote to standard output and standard error.
     pub(crate) fn log(&self) -> PathBuf {
         self.root.join("log")

@@ -62,6 +62,9 @@ impl Software {
                     format(folder, peers, &[])?;
                 }
                 let mut command = peers.broker_jvm("kafka.Kafka")?;
+                // Kafka reads signing keys only from URLs that its JVM is given.
+                let allowed = "-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls=file://";
+                command.env("JDK_JAVA_OPTIONS", format!("{allowed}{}", folder.jwks().display()));
                 command.arg(folder.settings());
                 command
             }
@@ -84,7 +87,12 @@ pub(crate) fn format(folder: &NodeFolder, peers: &Peers, options: &[&str]) -> Ve
 }
 
 /// Formats the folder with its software's own tool; the options are the same.
-fn format_with(software: &Software, folder: &NodeFolder, peers: &Peers, options: &[&str]) -> Verdict {
+pub(crate) fn format_with(
+    software: &Software,
+    folder: &NodeFolder,
+    peers: &Peers,
+    options: &[&str],
+) -> Verdict {
     let Software::Klamm(binary) = software else { return format(folder, peers, options) };
     let mut command = Command::new(binary);
     command.args(["format", "--cluster-id", CLUSTER_ID, "--config"]).arg(folder.settings()).args(options);

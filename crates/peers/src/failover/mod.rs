@@ -116,13 +116,18 @@ fn java(folder: &Path) -> Result<Command, String> {
 }
 
 fn franz_go(folder: &Path) -> Result<Command, String> {
-    let folder = folder.join("franz-go-failover");
-    source(&folder, "main.go", include_str!("franz_go/main.go"))?;
+    go_program(folder, "failover", include_str!("franz_go/main.go"))
+}
+
+/// Builds a Go program that uses franz-go, and returns the command that runs it.
+pub fn go_program(folder: &Path, name: &str, main: &str) -> Result<Command, String> {
+    let folder = folder.join(format!("franz-go-{name}"));
+    source(&folder, "main.go", main)?;
     source(&folder, "go.mod", include_str!("franz_go/go.mod.txt"))?;
     source(&folder, "go.sum", include_str!("franz_go/go.sum.txt"))?;
     let mut go = Command::new("go");
-    fetch_step(go.args(["build", "-o", "failover", "."]).current_dir(&folder), "cannot build franz-go")?;
-    Ok(Command::new(folder.join("failover")))
+    fetch_step(go.args(["build", "-o", name, "."]).current_dir(&folder), "cannot build franz-go")?;
+    Ok(Command::new(folder.join(name)))
 }
 
 /// Writes a source file unless it is up to date: a client that was just started may be reading it.
