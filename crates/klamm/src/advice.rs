@@ -78,6 +78,9 @@ fn advice(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::NON_EMPTY_GROUP | ErrorCode::UNKNOWN_MEMBER_ID => Some(
             "the group has members; stop its consumers first (klamm group describe --members shows them)",
         ),
+        ErrorCode::THROTTLING_QUOTA_EXCEEDED => {
+            Some("your controller_mutation_rate is used up; try again later")
+        }
         ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED => {
             Some("tokens are disabled; set delegation.token.secret.key on every node")
         }

@@ -3,7 +3,7 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use klamm_client::{Acknowledgement, ConsumeError, ShareConsumer, ShareRecords};
+use klamm_client::{Acknowledgement, ConsumeError, ErrorCode, ShareConsumer, ShareRecords};
 use tokio::time::Instant;
 
 use crate::consume::printer::Printer;
@@ -41,7 +41,11 @@ async fn read_until_done(
         match records {
             Ok(records) => print(consumer, printer, &records).await?,
             // Its time was over, or its partition has moved: it is delivered again.
-            Err(error @ ConsumeError::Partition { .. }) => tracing::warn!("{error}"),
+            Err(error @ ConsumeError::Partition { code, .. })
+                if code != ErrorCode::TOPIC_AUTHORIZATION_FAILED =>
+            {
+                tracing::warn!("{error}")
+            }
             Err(error) => return Err(failure(error)),
         }
         quiet_since = Instant::now();
