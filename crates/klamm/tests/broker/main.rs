@@ -1,5 +1,6 @@
 //! The way through the README: start a broker, produce, consume, look at groups and settings, stop it.
 
+mod access;
 #[path = "../binary/mod.rs"]
 mod binary;
 mod connect;

@@ -1,0 +1,142 @@
+//! Users, ACLs, quotas and tokens from the command line. The commands of the manual are run as they stand.
+
+use std::fs::{self, File};
+use std::net::TcpListener;
+use std::os::unix::fs::PermissionsExt;
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use rustix::process::{Pid, Signal, kill_process_group};
+
+use crate::Broker;
+use crate::binary::{Run, klamm};
+
+/// Returns the shell blocks of a page of the manual.
+fn blocks(page: &str) -> Vec<String> {
+    let text = fs::read_to_string(format!("{}/../../docs/{page}", env!("CARGO_MANIFEST_DIR"))).unwrap();
+    text.split("```sh\n").skip(1).map(|rest| rest.split("```").next().unwrap().to_owned()).collect()
+}
+
+/// Runs a script that has to succeed, ends all that it started, and returns all that was printed.
+fn bash(script: &str, folder: &Path) -> String {
+    let binaries = Path::new(env!("CARGO_BIN_EXE_klamm")).parent().unwrap();
+    let printed = File::create(folder.join("printed")).unwrap();
+    let mut bash = Command::new("bash");
+    bash.args(["-euo", "pipefail", "-c", script]).current_dir(folder).process_group(0).env_remove("RUST_LOG");
+    bash.env("PATH", format!("{}:{}", binaries.display(), std::env::var("PATH").unwrap()));
+    let mut bash =
+        bash.stdin(Stdio::null()).stdout(printed.try_clone().unwrap()).stderr(printed).spawn().unwrap();
+    let deadline = Instant::now() + Duration::from_secs(180);
+    while bash.try_wait().unwrap().is_none() && Instant::now() < deadline {
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    // The group is gone already if the script left nothing running.
+    let _ = kill_process_group(Pid::from_child(&bash), Signal::KILL);
+    let printed = fs::read_to_string(folder.join("printed")).unwrap();
+    assert!(bash.wait().unwrap().success(), "{printed}");
+    printed
+}
+
+/// Returns the first digits of two ranges whose ports that end in 1, 2 and 3 are free.
+fn free_port_prefixes() -> [String; 2] {
+    let is_free =
+        |prefix: &u16| (1..=3).all(|last| TcpListener::bind(("127.0.0.1", prefix * 10 + last)).is_ok());
+    let mut free = (2550 + (std::process::id() % 20) as u16 * 2..2600).filter(is_free);
+    [(); 2].map(|()| free.next().unwrap().to_string())
+}
+
+/// A reader takes longer between two blocks than the brokers need to apply a change. A script has to wait
+/// until every broker has a later change.
+const SETTLE: &str = r#"
+if [ -e admin.properties ]; then
+    MARK=$((${MARK:-7000000} + 1))
+    klamm quota set --user mark producer_byte_rate=$MARK $ADMIN > /dev/null
+    for N in 1 2 3; do
+        until klamm quota list -b 127.0.0.1:1909$N $ADMIN | grep $MARK > /dev/null; do sleep 0.1; done
+    done
+fi
+"#;
+
+#[test]
+fn a_secure_cluster_in_five_minutes() {
+    let folder = tempfile::tempdir().unwrap();
+    let [brokers, controllers] = free_port_prefixes();
+    let script = blocks("security.md").join(SETTLE)
+        + SETTLE
+        + r#"
+        klamm topic list $ALICE || echo deleted user is refused
+        klamm topic list --command-config job.properties || echo expired token is refused
+        echo $NODE_PASSWORD $ADMIN_PASSWORD $TOKEN_KEY $(cat alice.password) > secrets
+        klamm config describe --broker 1 --all $ADMIN"#;
+    let script = script.replace("1909", &brokers).replace("1919", &controllers);
+    let printed =
+        bash(&script.replace("min.insync", "offsets.topic.num.partitions=1\nmin.insync"), folder.path());
+    for line in ["hello", "refused", "orders", "deleted user is refused", "expired token is refused"] {
+        assert!(printed.lines().any(|printed| printed == line), "{line}: {printed}");
+    }
+    assert!(
+        printed.contains(r#"refused principal="User:alice" host=127.0.0.1 api=DeleteTopics"#),
+        "{printed}"
+    );
+    assert!(!printed.contains("User:node"), "{printed}");
+    let secrets = fs::read_to_string(folder.path().join("secrets")).unwrap();
+    assert!(!secrets.split_whitespace().any(|secret| printed.contains(secret)), "{printed}");
+}
+
+fn authorizing_broker(folder: &Path) -> Broker {
+    let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    let data = folder.join("data");
+    Broker::start_with(&[
+        "--data",
+        data.to_str().unwrap(),
+        "--set",
+        authorizer,
+        "--set",
+        "super.users=User:ANONYMOUS",
+    ])
+}
+
+#[test]
+fn the_examples_for_acls_and_quotas_take_effect() {
+    let folder = tempfile::tempdir().unwrap();
+    let broker = authorizing_broker(folder.path());
+    let examples = ["acls.md", "quotas.md", "securing-a-running-cluster.md"].map(blocks).concat().concat();
+    bash(&format!("export KLAMM_BOOTSTRAP={}\n{examples}", broker.address), folder.path());
+    for (line, code, part) in [
+        ("acl check alice --operation write --transactional-id checkout", 0, "ALLOW User:alice"),
+        ("acl check bob --operation describe --topic orders --host 10.0.0.7", 0, "PREFIXED ord"),
+        ("acl check bob --operation describe --topic orders --host 10.9.0.7", 1, "DENY User:bob"),
+        ("acl check bob --operation read --group billing", 1, "denied"),
+        ("acl check bob --topic orders", 2, "--host"),
+        (
+            "acl --add --allow-principal User:c --allow-host ::1 --operation Alter --cluster",
+            0,
+            "0:0:0:0:0:0:0:1",
+        ),
+        ("acl add --allow c --operation read --topic ord*", 2, "--prefixed"),
+        ("acl add --allow c --operation write --group g", 2, "read, describe"),
+        ("acl remove --execute", 2, "name a resource"),
+        ("quota list --user alice --json", 0, "\"consumer_byte_rate\": 5000000"),
+        ("quota delete --user alice --client-id backfill request_percentage", 1, "no such quota"),
+        ("user create shop", 1, "--replace"),
+        ("user delete nobody", 1, "klamm user list"),
+        ("token create", 1, "log in"),
+    ] {
+        let run = broker.klamm(&line.split(' ').collect::<Vec<_>>());
+        assert!(run.code == code && (run.out.contains(part) || run.err.contains(part)), "{line}: {run:?}");
+    }
+    let metadata = fs::metadata(folder.path().join("data/__cluster_metadata-0")).unwrap();
+    assert_eq!(metadata.permissions().mode() & 0o777, 0o700);
+}
+
+#[test]
+fn a_malformed_initial_user_is_not_quoted() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("server.properties");
+    fs::write(&file, format!("log.dirs={}/data", folder.path().display())).unwrap();
+    let user = "SCRAM-SHA-256=[name=a,password=top,secret]";
+    let Run { code, err, .. } = klamm(&["format", "-s", "-c", file.to_str().unwrap(), "--add-scram", user]);
+    assert!(code == 2 && err.contains("field 3") && !err.contains("secret"), "{err}");
+}
