@@ -243,7 +243,7 @@ fn a_level_is_refused_while_voters_have_not_said_what_they_support() {
         (error, message) => Some((error, message)),
     });
     assert_eq!(silent.0, ErrorCode::INVALID_UPDATE_VERSION);
-    assert!(silent.1.contains("has not told the leader yet"), "{}", silent.1);
+    assert!(silent.1.contains("has not yet reported"), "{}", silent.1);
 }
 
 #[test]
