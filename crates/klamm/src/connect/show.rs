@@ -35,11 +35,12 @@ impl List {
             let tasks = items(&status["tasks"]);
             let running =
                 format!("{}/{}", tasks.iter().filter(|task| task["state"] == "RUNNING").count(), tasks.len());
+            let worst = jobs(&status).find(|job| job["state"] == "FAILED").unwrap_or(&status["connector"]);
             let problem = jobs(&status).find_map(problem).unwrap_or_default();
             table.row([
                 cell(&status["name"]),
                 cell(&status["type"]),
-                cell(&status["connector"]["state"]),
+                cell(&worst["state"]),
                 running,
                 problem,
             ]);
