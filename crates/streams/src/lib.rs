@@ -41,9 +41,8 @@ pub use self::state::{
     VersionedStore, WindowStore,
 };
 pub use self::task::{
-    DeadLetter, Decision, ErrorContext, ErrorHandler, LogAndContinue, LogAndFail, MulticastFn, Output,
-    Outputs, PartitionFn, Partitioning, PunctuationId, PunctuationType, RawRecord, SinkTopic, Task, TaskId,
-    TimestampExtractor, TimestampFn, TopicFn,
+    DeadLetter, Decision, ErrorContext, ErrorHandler, LogAndContinue, LogAndFail, MulticastFn, PartitionFn,
+    PunctuationId, PunctuationType, SinkTopic, TaskId, TimestampExtractor, TimestampFn, TopicFn,
 };
 pub use self::test_driver::{ProducedRecord, TestRecord, TopologyTestDriver};
 pub use self::topology::{InternalTopic, OffsetReset, Topics, Topology, TopologyDescription};

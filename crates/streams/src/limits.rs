@@ -16,13 +16,17 @@ pub(crate) const UNSAVED_OFFSETS_MAX: i64 = 10_000;
 pub(crate) const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Records that a task processes before the next task has its turn.
-pub(crate) const RUN_MAX: usize = 512;
-/// A round over all tasks that takes longer makes the runs shorter, so that commits and queries are on time.
-pub(crate) const ROUND_MAX: Duration = Duration::from_millis(20);
+pub(crate) const RUN_MAX: usize = 8192;
+/// A run also ends when it has caused so many records.
+pub(crate) const OUTPUTS_PER_RUN: usize = 512;
+/// A run also ends after this time, so that commits and queries are not held up by slow processors.
+pub(crate) const RUN_TIME_MAX: Duration = Duration::from_millis(10);
+/// The clock is read after 1, 2, 4 and so on records of a run, and at least after so many.
+pub(crate) const RECORDS_PER_CLOCK_READING: usize = 32;
 /// Changelog records that are restored between two rounds.
 pub(crate) const RESTORED_PER_ROUND: u64 = 4096;
 /// A partition is paused while its task holds so many unprocessed bytes of it.
-pub(crate) const BUFFERED_BYTES_MAX: usize = 512 << 10;
+pub(crate) const BUFFERED_BYTES_MAX: usize = 256 << 10;
 /// The longest wait of an idle thread.
 pub(crate) const IDLE_MAX: Duration = Duration::from_millis(100);
 /// The pause before a failed look-up or a failed transaction is tried again.
@@ -42,4 +46,4 @@ pub(crate) const CLOSE_PATIENCE: Duration = Duration::from_secs(30);
 /// How long a thread waits for brokers to hear of an abort, and of its leaving.
 pub(crate) const FAREWELL_PATIENCE: Duration = Duration::from_secs(5);
 /// A thread waits for acknowledgements when one slow partition keeps so many records unsettled.
-pub(crate) const UNSETTLED_MAX: usize = 1 << 17;
+pub(crate) const UNSETTLED_MAX: usize = 30_000;

@@ -58,7 +58,7 @@ impl<K: 'static, A: 'static> WindowRows<K, A> {
         start: i64,
         (value, timestamp): (Option<&A>, i64),
     ) -> ProcessResult {
-        let mut row = Vec::new();
+        let mut row = Vec::with_capacity(2 * size_of::<i64>());
         if let Some(value) = value {
             self.slot.spec.values.write_prefix(timestamp, Headers::NONE, &mut row);
             self.value.serialize(value, &mut row)?;

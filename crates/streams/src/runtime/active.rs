@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::StreamsError;
 use super::state_dir::TaskStores;
-use crate::limits::BUFFERED_BYTES_MAX;
+use crate::limits::{BUFFERED_BYTES_MAX, OUTPUTS_PER_RUN, RECORDS_PER_CLOCK_READING, RUN_MAX, RUN_TIME_MAX};
 use crate::record::{Header, Headers};
 use crate::task::{RawRecord, Task};
 
@@ -66,19 +66,27 @@ impl Active {
         });
     }
 
-    /// Processes up to so many records. Returns their number.
-    pub(super) fn process(&mut self, count_max: usize, now_ms: i64) -> Result<usize, StreamsError> {
+    /// Processes one run of records. Returns their number.
+    pub(super) fn process(&mut self, now_ms: i64) -> Result<usize, StreamsError> {
         self.task.punctuate(now_ms)?;
-        let mut count = 0;
-        while count < count_max && self.fill_queues()? {
+        let (began, mut count, mut goes_on) = (Instant::now(), 0, true);
+        while goes_on && self.fill_queues()? {
             let filled = self.task.filled_queues();
-            while count < count_max && self.task.filled_queues() == filled {
+            while goes_on && self.task.filled_queues() == filled {
                 self.task.process(now_ms)?;
                 count += 1;
+                goes_on = !self.is_run_over(count, began);
             }
         }
         self.processed += count as u64;
         Ok(count)
+    }
+
+    fn is_run_over(&self, count: usize, began: Instant) -> bool {
+        let reads_clock = count.is_power_of_two() || count.is_multiple_of(RECORDS_PER_CLOCK_READING);
+        count >= RUN_MAX
+            || self.task.graph.outputs.borrow().len() >= OUTPUTS_PER_RUN
+            || (reads_clock && began.elapsed() >= RUN_TIME_MAX)
     }
 
     /// Decodes the next batch of each empty queue. Returns whether the task may process a record.
@@ -185,8 +193,8 @@ pub(super) fn raw_record(partition: &TopicPartition, record: klamm_client::Recor
         partition: partition.partition,
         offset: record.offset,
         timestamp: record.timestamp,
-        key: record.key.map(<[u8]>::to_vec),
-        value: record.value.map(<[u8]>::to_vec),
+        key: record.key.map(Into::into),
+        value: record.value.map(Into::into),
         headers: headers(record.headers),
     }
 }

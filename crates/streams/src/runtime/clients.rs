@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use klamm_client::{AutoOffsetReset, ConfigError, ConsumerConfig, IsolationLevel, ProducerConfig};
+use klamm_client::{
+    AutoOffsetReset, ClientConfig, ConfigError, ConsumerConfig, IsolationLevel, ProducerConfig,
+};
 
 use crate::config::StreamsConfig;
 
@@ -68,7 +70,9 @@ impl StreamsConfig {
         prefixes: &[&str],
         mut set: impl FnMut(&str, &str) -> Result<(), ConfigError>,
     ) -> Result<(), ConfigError> {
-        for (name, value) in &self.client_settings {
+        // `check_clients` has warned of the settings without effect once.
+        let has_effect = |name: &str| !ClientConfig::names_without_effect().contains(&name);
+        for (name, value) in self.client_settings.iter().filter(|(name, _)| has_effect(name)) {
             match set(name, value) {
                 Ok(()) | Err(ConfigError::Unknown { .. }) => {}
                 Err(error) => return Err(error),
@@ -114,7 +118,7 @@ impl StreamsConfig {
         transactional_id: &str,
     ) -> Result<ProducerConfig, ConfigError> {
         let mut config = ProducerConfig::new(&self.bootstrap_servers)?;
-        (config.linger_ms, config.batch_size, config.buffer_memory) = (100, 64 << 10, 4 << 20);
+        (config.linger_ms, config.batch_size, config.buffer_memory) = (100, 64 << 10, 2 << 20);
         config.transaction_timeout_ms = 10_000;
         let patience_ms = i32::try_from(self.task_timeout.as_millis()).unwrap_or(i32::MAX);
         config.delivery_timeout_ms = config.delivery_timeout_ms.max(patience_ms.into());

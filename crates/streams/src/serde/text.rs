@@ -13,7 +13,8 @@ impl Format for String {
 
     /// Like Kafka's, this never fails: bytes that are not UTF-8 become U+FFFD.
     fn read(bytes: &[u8]) -> Result<Self, SerdeError> {
-        Ok(String::from_utf8_lossy(bytes).into_owned())
+        // The strict check is several times faster than the lossy one.
+        Ok(str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes).into_owned(), str::to_owned))
     }
 }
 

@@ -107,12 +107,21 @@ impl StoreSlot {
 
     /// Moves all changes to disk and writes a checkpoint. They must all be committed.
     pub(crate) fn save(&self, compaction: Compaction) -> Result<(), TableError> {
+        self.save_with(|table| table.save(compaction))
+    }
+
+    /// The same to shorten the next restore, when there is no need to free memory.
+    pub(crate) fn checkpoint(&self, compaction: Compaction) -> Result<(), TableError> {
+        self.save_with(|table| table.copy_to_disk(compaction))
+    }
+
+    fn save_with(&self, save: impl Fn(&mut Table) -> Result<(), TableError>) -> Result<(), TableError> {
         let Some(Home { folder, checkpoint }) = &mut *self.home.borrow_mut() else { return Ok(()) };
         let mut contents = self.contents.borrow_mut();
         let mut live = Vec::new();
         checkpoint.tables.clear();
         for (number, table) in contents.tables() {
-            table.save(compaction)?;
+            save(table)?;
             live.push(number);
             checkpoint.tables.extend(table.has_saved_rows().then_some(number));
         }

@@ -125,15 +125,12 @@ impl Files {
     }
 
     /// Adds rows and deletes, which come in the order of their keys.
-    pub(super) fn add<'r>(
-        &self,
-        rows: impl Iterator<Item = (&'r Blob, &'r Option<Blob>)>,
-    ) -> Result<(), TableError> {
+    pub(super) fn add(&self, rows: impl Iterator<Item = (Blob, Option<Blob>)>) -> Result<(), TableError> {
         let written = self.tree.ingestion().and_then(|mut run| {
             let mut marked = vec![MARK];
             for (key, value) in rows {
                 marked.truncate(1);
-                marked.extend_from_slice(key);
+                marked.extend_from_slice(&key);
                 match value {
                     Some(value) => run.write(&marked[..], &value[..])?,
                     None => run.write_tombstone(&marked[..])?,

@@ -1,5 +1,7 @@
 //! Changes of a cached store that neither the changelog nor the operators below have seen.
 
+use std::sync::Arc;
+
 use super::blob::{Blob, BlobMap};
 use crate::record::Headers;
 use crate::task::{Context, Source};
@@ -13,8 +15,11 @@ pub(crate) struct Change {
     /// The row after the last. It is kept here because its window may expire before the flush.
     pub new: Option<Blob>,
     pub timestamp: i64,
-    pub headers: Headers,
-    pub source: Source,
+    topic: Option<Arc<str>>,
+    partition: i32,
+    offset: i64,
+    /// The record's headers, key and value, if it has headers or a handler may want it.
+    record: Option<Box<(Headers, [Option<Blob>; 2])>>,
 }
 
 impl Change {
@@ -24,9 +29,19 @@ impl Change {
 
     /// Returns the size of the parts that came with the record.
     fn context_bytes(&self) -> usize {
-        let size = |bytes: &Option<Vec<u8>>| bytes.as_ref().map_or(0, Vec::len);
-        let headers = self.headers.iter().map(|header| header.name.len() + size(&header.value));
-        headers.sum::<usize>() + size(&self.source.key) + size(&self.source.value)
+        let Some(record @ (headers, parts)) = self.record.as_deref() else { return 0 };
+        let headers =
+            headers.iter().map(|it| size_of_val(it) + it.name.len() + it.value.as_ref().map_or(0, Vec::len));
+        size_of_val(record) + headers.chain(parts.iter().flatten().map(Blob::heap_size)).sum::<usize>()
+    }
+
+    /// Takes the origin and the headers of the record that made the last change.
+    pub(crate) fn take_record(&mut self) -> (Source, Headers) {
+        let (headers, [key, value]) = self.record.take().map(|record| *record).unwrap_or_default();
+        (
+            Source { topic: self.topic.take(), partition: self.partition, offset: self.offset, key, value },
+            headers,
+        )
     }
 }
 
@@ -57,15 +72,22 @@ impl HeldBack {
         self.context_bytes -= change.context_bytes();
         self.next += 1;
         (change.order, change.timestamp, change.new) = (self.next, context.timestamp, new.map(Blob::from));
-        change.headers.clone_from(context.headers);
-        change.source.copy_from(&context.graph.source.borrow(), context.graph.config.needs_source_bytes());
+        let source = context.graph.source.borrow();
+        if change.topic != source.topic {
+            change.topic.clone_from(&source.topic);
+        }
+        (change.partition, change.offset) = (source.partition, source.offset);
+        let parts =
+            context.graph.config.needs_source_bytes().then(|| [source.key.clone(), source.value.clone()]);
+        change.record = (parts.is_some() || !context.headers.is_empty())
+            .then(|| Box::new((context.headers.clone(), parts.unwrap_or_default())));
         self.weight += change.weight();
         self.context_bytes += change.context_bytes();
     }
 
     /// Returns an estimate of the memory that the changes take.
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.weight + self.context_bytes + self.changes.len() * size_of::<(Blob, Change)>()
+        self.weight + self.context_bytes + self.changes.capacity() * size_of::<(u64, Blob, Change)>()
     }
 
     /// Gives away all changes, in the order of each key's last one.

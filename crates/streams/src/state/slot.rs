@@ -270,16 +270,17 @@ impl StoreSlot {
 
     /// Lets all changes go: to the changelog, and to the operators below.
     pub(crate) fn flush(&self, graph: &TaskGraph) -> ProcessResult {
-        for (key, change) in self.held_back.take().into_changes() {
+        for (key, mut change) in self.held_back.take().into_changes() {
             let listener = self.listener.borrow().clone();
+            let (source, headers) = change.take_record();
             let new = change.new;
             // A key that came and went in between has never been there for those below.
             if listener.is_some() && new.is_none() && change.old.is_none() {
                 continue;
             }
-            let now = graph.source.replace(change.source);
+            let now = graph.source.replace(source);
             let node = listener.as_ref().map_or(0, |(node, _)| *node);
-            let context = graph.context(node, change.timestamp, &change.headers);
+            let context = graph.context(node, change.timestamp, &headers);
             self.log_row(&context, &key, new.as_deref());
             if let Some((_, listener)) = listener {
                 listener.flushed(&context, &key, new.as_deref(), change.old.as_deref())?;

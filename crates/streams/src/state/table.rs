@@ -27,6 +27,7 @@ pub(crate) type Row = (Vec<u8>, Vec<u8>);
 
 /// The memory that a row takes in either map, beside what its blobs have on the heap.
 const ROW_BYTES: usize = 96;
+const GATHERED_ROWS: usize = 256;
 
 #[derive(Default)]
 pub(crate) struct Table {
@@ -162,20 +163,36 @@ impl Table {
         self.folder.as_ref().map_or(0, |_| self.unsaved_len() * ROW_BYTES + self.heap_bytes)
     }
 
-    /// Moves the changes to disk. After an error the table must be dropped.
+    /// Moves the changes to disk.
     pub(super) fn save(&mut self, compaction: Compaction) -> Result<(), TableError> {
-        if let Some(folder) = self.folder.as_ref().filter(|_| self.unsaved_len() > 0) {
-            let files = match &mut self.files {
-                Some(files) => files,
-                none => none.insert(Files::open(folder)?),
-            };
-            self.heap_bytes = 0;
-            match self.unsaved.take() {
-                Unsaved::Ordered(rows) => files.add(rows.iter())?,
-                Unsaved::Hashed(rows) => files.add(sorted(&rows))?,
-            }
+        self.write_run()?;
+        self.compact(compaction)
+    }
+
+    /// Saves the changes, but keeps hashed rows in memory, where they are found several times faster.
+    pub(super) fn copy_to_disk(&mut self, compaction: Compaction) -> Result<(), TableError> {
+        let heap_bytes = self.heap_bytes;
+        if let Some(rows @ Unsaved::Hashed(_)) = self.write_run()? {
+            (self.unsaved, self.heap_bytes) = (rows.into(), heap_bytes);
         }
         self.compact(compaction)
+    }
+
+    /// Returns the rows that were moved to disk, if any.
+    fn write_run(&mut self) -> Result<Option<Unsaved>, TableError> {
+        let Some(folder) = self.folder.as_ref().filter(|_| self.unsaved_len() > 0) else { return Ok(None) };
+        let files = match &mut self.files {
+            Some(files) => files,
+            none => none.insert(Files::open(folder)?),
+        };
+        match &*self.unsaved.borrow() {
+            Unsaved::Ordered(rows) => {
+                files.add(rows.iter().map(|(key, value)| (key.clone(), value.clone())))?
+            }
+            Unsaved::Hashed(rows) => files.add(sorted(rows))?,
+        }
+        self.heap_bytes = 0;
+        Ok(Some(self.unsaved.take()))
     }
 
     pub(super) fn compact(&self, compaction: Compaction) -> Result<(), TableError> {
@@ -185,7 +202,7 @@ impl Table {
 
 /// Returns the rows in the order of their keys. Sorting numbers made of the first bytes in which the
 /// keys differ is much faster than sorting the rows.
-fn sorted(rows: &BlobMap<Option<Blob>>) -> impl Iterator<Item = (&Blob, &Option<Blob>)> {
+fn sorted(rows: &BlobMap<Option<Blob>>) -> impl Iterator<Item = (Blob, Option<Blob>)> {
     let key = |index: usize| rows.get_index(index).map(|(key, _)| key);
     let first = key(0).map_or(&[][..], |first| first);
     let common = rows.keys().fold(first.len(), |common, key| {
@@ -198,7 +215,11 @@ fn sorted(rows: &BlobMap<Option<Blob>>) -> impl Iterator<Item = (&Blob, &Option<
     for alike in order.chunk_by_mut(|left, right| left.0 == right.0) {
         alike.sort_unstable_by_key(|(_, index)| key(*index));
     }
-    order.into_iter().filter_map(|(_, index)| rows.get_index(index))
+    // Copying rows in tight loops lets the processor wait for several cache misses at once.
+    (0..order.len()).step_by(GATHERED_ROWS).flat_map(move |start| {
+        let next = order[start..].iter().take(GATHERED_ROWS).filter_map(|(_, index)| rows.get_index(*index));
+        next.map(|(key, value)| (key.clone(), value.clone())).collect::<Vec<_>>()
+    })
 }
 
 /// Visits the rows of both sources in order. An unsaved row hides the saved row of its key.
@@ -269,7 +290,8 @@ mod tests {
             assert_eq!(found.as_ref(), model.get(&key), "step {step}");
             match below(400) {
                 0..2 => {
-                    table.save([Compaction::Eager, Compaction::Lazy][below(2)]).unwrap();
+                    let save = [Table::save, Table::copy_to_disk][below(2)];
+                    save(&mut table, [Compaction::Eager, Compaction::Lazy][below(2)]).unwrap();
                     saved.clone_from(&model);
                 }
                 2 if !saved.is_empty() => {

@@ -19,7 +19,7 @@ use crate::config::StreamsConfig;
 use crate::error::{BoxError, OperatorError, ProcessError, ProcessResult, RecordOrigin, TaskError};
 use crate::operators::JoinClock;
 use crate::record::Headers;
-use crate::state::StoreSlot;
+use crate::state::{Blob, StoreSlot};
 
 /// A task: one sub-topology for one partition. Written as Kafka does: `0_1`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -65,26 +65,14 @@ pub(crate) struct Source {
     pub topic: Option<Arc<str>>,
     pub partition: i32,
     pub offset: i64,
-    pub key: Option<Vec<u8>>,
-    pub value: Option<Vec<u8>>,
+    pub key: Option<Blob>,
+    pub value: Option<Blob>,
 }
 
 impl Source {
     /// What punctuators see.
     pub(crate) fn none() -> Self {
         Self { partition: -1, offset: -1, ..Self::default() }
-    }
-
-    /// Becomes a copy of another source, with its key and value only if asked to.
-    pub(crate) fn copy_from(&mut self, other: &Self, with_bytes: bool) {
-        if self.topic != other.topic {
-            self.topic.clone_from(&other.topic);
-        }
-        (self.partition, self.offset) = (other.partition, other.offset);
-        if with_bytes {
-            self.key.clone_from(&other.key);
-            self.value.clone_from(&other.value);
-        }
     }
 
     pub(crate) fn origin(&self) -> Option<RecordOrigin> {

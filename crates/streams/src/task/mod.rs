@@ -5,7 +5,7 @@
 //! - [`Task::add`], then [`Task::process`] once for each record;
 //! - [`Task::punctuate`] with the time of the wall clock;
 //! - [`Task::prepare_commit`] lets go of what caches hold back. What [`Task::take_outputs`] returns
-//!   then must be stored before the offsets of [`Task::positions`] are committed.
+//!   then must be stored before the input's offsets are committed.
 
 mod context;
 mod failure;
@@ -31,14 +31,15 @@ pub(crate) use self::graph::{NodeSlot, Source, TaskGraph};
 use self::heads::Heads;
 pub(crate) use self::node::{Intercepted, Node, Stateless, Supplier, stateless};
 pub(crate) use self::output::Cause;
-pub use self::output::{Output, Outputs, Partitioning};
+pub(crate) use self::output::{Output, Outputs, Partitioning};
 use self::progress::Progress;
 pub use self::punctuation::{PunctuationId, PunctuationType};
 pub(crate) use self::sink::{FlowWriter, SinkNode, ValueWriter};
 pub use self::sink::{MulticastFn, PartitionFn, SinkTopic, TopicFn};
-pub(crate) use self::source::{Queue, Reader, TypedReader};
-pub use self::source::{RawRecord, TimestampExtractor, TimestampFn};
+pub(crate) use self::source::{Queue, RawRecord, Reader, TypedReader};
+pub use self::source::{TimestampExtractor, TimestampFn};
 use crate::error::{BoxError, ProcessError, Raised, TaskError};
+use crate::limits::OUTPUTS_PER_RUN;
 use crate::record::Headers;
 use crate::state::StoreSlot;
 
@@ -49,7 +50,7 @@ pub(crate) struct Input {
 }
 
 /// See the module.
-pub struct Task {
+pub(crate) struct Task {
     pub(crate) graph: TaskGraph,
     /// Readers of the sources, by topic.
     readers: Vec<(usize, SourceTopics, Arc<dyn Reader>)>,
@@ -100,17 +101,17 @@ impl Task {
     }
 
     /// The task's id.
-    pub fn id(&self) -> TaskId {
+    pub(crate) fn id(&self) -> TaskId {
         self.graph.id
     }
 
     /// Whether a source of this task reads the topic.
-    pub fn reads(&self, topic: &str) -> bool {
+    pub(crate) fn reads(&self, topic: &str) -> bool {
         self.readers.iter().any(|(_, topics, _)| topics(topic))
     }
 
     /// Adds a record to its partition's queue.
-    pub fn add(&mut self, record: RawRecord) -> Result<(), TaskError> {
+    pub(crate) fn add(&mut self, record: RawRecord) -> Result<(), TaskError> {
         self.queue_of(&record.topic, record.partition).map_or(Ok(()), |queue| self.add_to(queue, record))
     }
 
@@ -181,14 +182,8 @@ impl Task {
         Ok(())
     }
 
-    /// Topics from which the stores are read back, from their first record to their last, before
-    /// the task processes anything.
-    pub fn changelogs(&self) -> impl Iterator<Item = &Arc<str>> {
-        self.graph.stores.iter().filter_map(|store| store.restored_from.as_ref())
-    }
-
-    /// Puts a record of such a topic into its store.
-    pub fn restore(&mut self, record: &RawRecord) -> Result<(), TaskError> {
+    /// Puts a changelog record into its store.
+    pub(crate) fn restore(&mut self, record: &RawRecord) -> Result<(), TaskError> {
         let stores = &self.graph.stores;
         let is_restored = |store: &&Rc<StoreSlot>| store.restored_from.as_ref() == Some(&record.topic);
         let (Some(store), Some(key)) = (stores.iter().find(is_restored), &record.key) else {
@@ -199,18 +194,18 @@ impl Task {
     }
 
     /// Whether records wait.
-    pub fn has_records(&self) -> bool {
+    pub(crate) fn has_records(&self) -> bool {
         !self.heads.is_empty()
     }
 
     /// Number of records that wait.
-    pub fn buffered(&self) -> usize {
+    pub(crate) fn buffered(&self) -> usize {
         self.queues.iter().map(|input| input.queue.len()).sum()
     }
 
     /// Processes the record with the smallest timestamp, and then the punctuations by stream time
     /// that are due. Returns false if no record waits.
-    pub fn process(&mut self, now: i64) -> Result<bool, TaskError> {
+    pub(crate) fn process(&mut self, now: i64) -> Result<bool, TaskError> {
         self.graph.wall_clock.set(now);
         let Some(queue) = self.heads.pop() else {
             return Ok(false);
@@ -229,7 +224,7 @@ impl Task {
     }
 
     /// Calls the punctuations by wall clock that are due.
-    pub fn punctuate(&mut self, now: i64) -> Result<(), TaskError> {
+    pub(crate) fn punctuate(&mut self, now: i64) -> Result<(), TaskError> {
         self.graph.wall_clock.set(now);
         self.call(PunctuationType::WallClockTime, now)
     }
@@ -245,17 +240,17 @@ impl Task {
     }
 
     /// When the next punctuation by wall clock is due.
-    pub fn next_punctuation(&self) -> Option<i64> {
+    pub(crate) fn next_punctuation(&self) -> Option<i64> {
         self.graph.punctuations.borrow().next_wall_clock()
     }
 
     /// Whether a processor has asked for a commit since the last one.
-    pub fn commit_requested(&self) -> bool {
+    pub(crate) fn commit_requested(&self) -> bool {
         self.graph.commit_requested.get()
     }
 
     /// Lets all stores write and forward what they hold back.
-    pub fn prepare_commit(&mut self) -> Result<(), TaskError> {
+    pub(crate) fn prepare_commit(&mut self) -> Result<(), TaskError> {
         self.graph.commit_requested.set(false);
         self.flush_caches()
     }
@@ -265,32 +260,26 @@ impl Task {
     }
 
     /// Takes the records to be sent. Give the buffer back with [`Task::reuse`].
-    pub fn take_outputs(&mut self) -> Outputs {
+    pub(crate) fn take_outputs(&mut self) -> Outputs {
         self.graph.outputs.take()
     }
 
     /// Takes a buffer of outputs back, so that its memory is used again.
-    pub fn reuse(&mut self, mut outputs: Outputs) {
-        if self.graph.outputs.borrow().is_empty() {
+    pub(crate) fn reuse(&mut self, mut outputs: Outputs) {
+        // The buffer of a large cache flush is not worth keeping in every task.
+        if self.graph.outputs.borrow().is_empty() && outputs.len() <= 2 * OUTPUTS_PER_RUN {
             outputs.clear();
             self.graph.outputs.replace(outputs);
         }
     }
 
-    /// Offsets to commit: those after the last processed record of each partition.
-    pub fn positions(&self) -> impl Iterator<Item = (&str, i32, i64)> {
-        self.inputs.iter().filter_map(|((topic, partition), queue)| {
-            Some((&**topic, *partition, self.queues[*queue].queue.position()?))
-        })
-    }
-
     /// Number of records that operators dropped.
-    pub fn dropped_records(&self) -> u64 {
+    pub(crate) fn dropped_records(&self) -> u64 {
         self.graph.dropped.get()
     }
 
     /// Ends all processors.
-    pub fn close(self) {
+    pub(crate) fn close(self) {
         self.graph.nodes.iter().for_each(|slot| slot.node.borrow_mut().close());
     }
 }

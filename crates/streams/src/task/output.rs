@@ -10,7 +10,7 @@ use crate::record::Headers;
 
 /// Who chooses the partition of a record.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Partitioning {
+pub(crate) enum Partitioning {
     /// The producer, by the record's key.
     Producer,
     /// The hash of these leading bytes of the key.
@@ -21,7 +21,7 @@ pub enum Partitioning {
 
 /// A record to send.
 #[derive(Debug)]
-pub struct Output<'o> {
+pub(crate) struct Output<'o> {
     /// The topic's full name.
     pub topic: &'o Arc<str>,
     /// Its partition.
@@ -58,14 +58,14 @@ pub(crate) struct Cause {
 
 /// The records, and the buffer of their bytes.
 #[derive(Debug, Default)]
-pub struct Outputs {
+pub(crate) struct Outputs {
     bytes: Vec<u8>,
     entries: Vec<Entry>,
 }
 
 impl Outputs {
     /// The records in the order in which they were sent.
-    pub fn iter(&self) -> impl Iterator<Item = Output<'_>> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = Output<'_>> {
         let slice = |range: &Option<Range<usize>>| range.clone().map(|range| &self.bytes[range]);
         self.entries.iter().map(move |entry| Output {
             topic: &entry.topic,
@@ -83,17 +83,17 @@ impl Outputs {
     }
 
     /// Number of records.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.entries.len()
     }
 
     /// Whether there is none.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
     /// Forgets all records and keeps the buffer.
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.bytes.clear();
         self.entries.clear();
     }

@@ -12,10 +12,11 @@ use super::graph::{Source, TaskGraph};
 use crate::error::{BoxError, OperatorError, ProcessResult, SerdeError};
 use crate::record::{Headers, Record};
 use crate::serde::SharedSerde;
+use crate::state::Blob;
 
 /// A record as it was read from a topic.
 #[derive(Clone, Debug)]
-pub struct RawRecord {
+pub(crate) struct RawRecord {
     /// The topic.
     pub topic: Arc<str>,
     /// The partition.
@@ -25,9 +26,9 @@ pub struct RawRecord {
     /// The timestamp.
     pub timestamp: i64,
     /// The key.
-    pub key: Option<Vec<u8>>,
+    pub key: Option<Blob>,
     /// The value.
-    pub value: Option<Vec<u8>>,
+    pub value: Option<Blob>,
     /// The headers.
     pub headers: Headers,
 }
@@ -99,9 +100,6 @@ pub(crate) trait Queue {
     /// Sends the record that `head` has read into the topology.
     fn process(&mut self, graph: &TaskGraph, node: usize) -> ProcessResult;
 
-    /// The offset after the last record that was processed or skipped.
-    fn position(&self) -> Option<i64>;
-
     /// The offset of the first record that waits.
     fn next_offset(&self) -> Option<i64>;
 
@@ -151,7 +149,6 @@ impl<K: 'static, V: 'static> Reader for TypedReader<K, V> {
             waiting: VecDeque::new(),
             head: None,
             partition_time: -1,
-            position: None,
         })
     }
 }
@@ -168,7 +165,6 @@ struct TypedQueue<K, V> {
     waiting: VecDeque<RawRecord>,
     head: Option<Head<K, V>>,
     partition_time: i64,
-    position: Option<i64>,
 }
 
 impl<K: 'static, V: 'static> TypedQueue<K, V> {
@@ -232,11 +228,7 @@ impl<K: 'static, V: 'static> Queue for TypedQueue<K, V> {
             let Some(raw) = self.waiting.pop_front() else {
                 return Ok(None);
             };
-            let next = raw.offset + 1;
             self.accept(graph, node, raw)?;
-            if self.head.is_none() {
-                self.position = Some(next);
-            }
         }
         Ok(self.head.as_ref().map(|head| head.timestamp))
     }
@@ -256,13 +248,7 @@ impl<K: 'static, V: 'static> Queue for TypedQueue<K, V> {
         });
         let record = Record { key: key.as_ref(), value: value.as_ref(), timestamp, headers: &headers };
         let flow = (self.reader.to_flow)(record);
-        graph.context(node, timestamp, &headers).forward(flow)?;
-        self.position = Some(offset + 1);
-        Ok(())
-    }
-
-    fn position(&self) -> Option<i64> {
-        self.position
+        graph.context(node, timestamp, &headers).forward(flow)
     }
 
     fn next_offset(&self) -> Option<i64> {

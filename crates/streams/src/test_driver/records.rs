@@ -32,8 +32,20 @@ impl<K: HasSerde, V: HasSerde> TestRecord<K, V> {
             partition: 0,
             offset: 0,
             timestamp: self.timestamp,
-            key: self.key.as_ref().map(|key| to_bytes(&*K::serde(), key)).transpose()?,
-            value: self.value.as_ref().map(|value| to_bytes(&*V::serde(), value)).transpose()?,
+            key: self
+                .key
+                .as_ref()
+                .map(|key| to_bytes(&*K::serde(), key))
+                .transpose()?
+                .as_deref()
+                .map(Into::into),
+            value: self
+                .value
+                .as_ref()
+                .map(|value| to_bytes(&*V::serde(), value))
+                .transpose()?
+                .as_deref()
+                .map(Into::into),
             headers: self.headers.clone(),
         })
     }
@@ -87,8 +99,8 @@ impl ProducedRecord {
             partition: 0,
             offset: 0,
             timestamp: self.timestamp.unwrap_or(now),
-            key: self.key.clone(),
-            value: self.value.clone(),
+            key: self.key.as_deref().map(Into::into),
+            value: self.value.as_deref().map(Into::into),
             headers: self.headers.clone(),
         }
     }

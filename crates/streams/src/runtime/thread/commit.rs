@@ -146,7 +146,7 @@ impl StreamThread {
     fn keep_house(&mut self) -> Result<(), StreamsError> {
         for (store, compaction) in self.stores() {
             if store.unsaved_offsets() >= UNSAVED_OFFSETS_MAX {
-                store.save(compaction)?;
+                store.checkpoint(compaction)?;
             } else {
                 store.compact(compaction)?;
             }

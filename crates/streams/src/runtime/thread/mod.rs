@@ -32,7 +32,7 @@ use super::plan::Plan;
 use super::rates::Rates;
 use super::restore::Restorer;
 use super::sender::Sender;
-use crate::limits::{IDLE_MAX, METRICS_INTERVAL, RESTORED_PER_ROUND, ROUND_MAX, RUN_MAX, UNSETTLED_MAX};
+use crate::limits::{IDLE_MAX, METRICS_INTERVAL, RESTORED_PER_ROUND, UNSETTLED_MAX};
 use crate::task::TaskId;
 
 /// An interactive query; the thread answers it between two rounds.
@@ -60,8 +60,6 @@ pub(super) struct StreamThread {
     /// At most one.
     purge: JoinSet<()>,
     last: Times,
-    /// Records that a task may process in one round.
-    run: usize,
     was_running: bool,
     rates: Rates,
     /// The pause after the last roll-back; zero after a commit.
@@ -103,7 +101,7 @@ impl StreamThread {
             lookup: JoinSet::new(),
             purge: JoinSet::new(),
             last: Times { commit: now, purge: now, housekeeping: now, report: None, lookup: None },
-            run: 1,
+
             was_running: false,
             rates: Rates::new(now),
             retry_pause: Duration::ZERO,
@@ -160,11 +158,10 @@ impl StreamThread {
     /// Gives each task its turn. Returns whether any record was processed.
     async fn process(&mut self) -> Result<bool, StreamsError> {
         let (began, now_ms, is_paused) = (Instant::now(), self.now_ms(), self.is_paused());
-        let mut longest = 0;
+        let before = self.totals.processed;
         for active in self.active.values_mut().filter(|active| active.is_positioned()) {
             if !is_paused {
-                let count = active.process(self.run, now_ms)?;
-                longest = longest.max(count);
+                let count = active.process(now_ms)?;
                 self.totals.processed += count as u64;
                 self.totals.punctuated += active.task.graph.punctuated.take();
             }
@@ -176,14 +173,8 @@ impl StreamThread {
         if self.sender.unsettled() > UNSETTLED_MAX {
             self.sender.flush(&mut self.active).await?;
         }
-        let took = began.elapsed();
-        self.totals.processing += took;
-        if took > ROUND_MAX {
-            self.run = self.run.div_ceil(2);
-        } else if longest == self.run {
-            self.run = RUN_MAX.min(self.run * 2);
-        }
-        Ok(longest > 0)
+        self.totals.processing += began.elapsed();
+        Ok(self.totals.processed > before)
     }
 
     /// Flushes the largest caches until all together fit the thread's share.
