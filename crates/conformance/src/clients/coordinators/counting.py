@@ -5,7 +5,13 @@ import time
 from collections import Counter
 from collections.abc import Iterator
 
-from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, Producer, TopicPartition
+from confluent_kafka import (
+    OFFSET_BEGINNING,
+    Consumer,
+    KafkaError,
+    Producer,
+    TopicPartition,
+)
 from expectations import expect, fail, reconnecting
 
 IDLE_SECONDS_MAX = 180
