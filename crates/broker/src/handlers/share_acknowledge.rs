@@ -13,7 +13,7 @@ use klamm_replica::share::ShareSessionKey;
 use crate::broker::Broker;
 use crate::connections::request::{HandlerResult, RequestContext};
 use crate::handlers::leader_endpoints::leader_endpoints;
-use crate::handlers::share_acknowledgements::{Acknowledged, Acknowledgements, check_member};
+use crate::handlers::share_acknowledgements::{Acknowledged, Acknowledgements, check_member, leader_hint};
 use crate::replicas::share::ShareSettings;
 
 /// The epoch of a request that closes its session.
@@ -63,11 +63,9 @@ fn answer(
             error_message: message.map(Into::into),
             ..PartitionData::default()
         };
-        let state = image.topics.by_id(at.topic_id).and_then(|topic| topic.partition(at.partition));
-        if let Some(state) = state.filter(|_| error_code == ErrorCode::NOT_LEADER_OR_FOLLOWER) {
-            data.current_leader =
-                LeaderIdAndEpoch { leader_id: state.leader, leader_epoch: state.leader_epoch };
-            leaders.insert(state.leader);
+        if let Some((leader_id, leader_epoch)) = leader_hint(broker, at, data.error_code) {
+            data.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch };
+            leaders.insert(leader_id);
         }
         match responses.last_mut().filter(|topic| topic.topic_id == at.topic_id) {
             Some(topic) => topic.partitions.push(data),

@@ -40,6 +40,27 @@ pub(crate) fn check_member(
     Ok(ShareSessionKey { group_id: group_id.into(), member_id: member_id.into() })
 }
 
+/// Returns the leader and epoch that go with a partition's error.
+///
+/// The fields default to 0, which Kafka sends with most errors and franz-go follows to a broker 0.
+/// A share coordinator is unavailable in every failover, so that error says −1 here.
+pub(crate) fn leader_hint(
+    broker: &Broker,
+    at: SessionPartition,
+    error_code: ErrorCode,
+) -> Option<(i32, i32)> {
+    const UNKNOWN: (i32, i32) = (-1, -1);
+    match error_code {
+        ErrorCode::NOT_LEADER_OR_FOLLOWER => {
+            let image = broker.image();
+            let state = image.topics.by_id(at.topic_id).and_then(|topic| topic.partition(at.partition));
+            Some(state.map_or(UNKNOWN, |state| (state.leader, state.leader_epoch)))
+        }
+        ErrorCode::COORDINATOR_NOT_AVAILABLE => Some(UNKNOWN),
+        _ => None,
+    }
+}
+
 /// The acknowledgements of one request, before they are taken.
 pub(crate) struct Requested<'r>(Vec<(SessionPartition, Vec<Acknowledgement<'r>>)>);
 

@@ -24,7 +24,7 @@ use crate::broker::Broker;
 use crate::connections::request::{Fault, HandlerResult, Outcome, RequestContext, Responder, Response};
 use crate::handlers::fetch::warm;
 use crate::handlers::leader_endpoints::leader_endpoints;
-use crate::handlers::share_acknowledgements::{Acknowledged, Acknowledgements, check_member};
+use crate::handlers::share_acknowledgements::{Acknowledged, Acknowledgements, check_member, leader_hint};
 use crate::replicas::partition::{Reader, Waiting};
 use crate::replicas::share::{ShareSettings, SharedPartition, Taken, Wish};
 use crate::security::client_quotas::{Account, Quota};
@@ -238,9 +238,9 @@ impl ShareFetch {
                 self.broker.metrics().fetched(traffic, taken.record_bytes() as u64);
             }
             let mut data = partition_data(at.partition, taken, &mut slices);
-            if data.error_code == ErrorCode::NOT_LEADER_OR_FOLLOWER {
-                data.current_leader = self.current_leader(at);
-                leaders.insert(data.current_leader.leader_id);
+            if let Some((leader_id, leader_epoch)) = leader_hint(&self.broker, at, data.error_code) {
+                data.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch };
+                leaders.insert(leader_id);
             }
             if let Some((error_code, message)) = outcome {
                 data.acknowledge_error_code = error_code;
@@ -263,15 +263,6 @@ impl ShareFetch {
             ..ShareFetchResponse::default()
         };
         self.responder.encode_with_slices(&response, slices)
-    }
-
-    fn current_leader(&self, at: SessionPartition) -> LeaderIdAndEpoch {
-        let image = self.broker.image();
-        let state = image.topics.by_id(at.topic_id).and_then(|topic| topic.partition(at.partition));
-        state.map_or_else(LeaderIdAndEpoch::default, |state| LeaderIdAndEpoch {
-            leader_id: state.leader,
-            leader_epoch: state.leader_epoch,
-        })
     }
 }
 
