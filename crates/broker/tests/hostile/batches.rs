@@ -23,11 +23,12 @@ const FIELDS: [(usize, usize); 13] = [
 ];
 
 /// What a broker answers to a batch that it does not take.
-const REFUSALS: [ErrorCode; 9] = [
+const REFUSALS: [ErrorCode; 10] = [
     ErrorCode::CORRUPT_MESSAGE,
     ErrorCode::INVALID_RECORD,
     ErrorCode::INVALID_TIMESTAMP,
     ErrorCode::INVALID_TXN_STATE,
+    ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
     ErrorCode::MESSAGE_TOO_LARGE,
     ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER,
     ErrorCode::INVALID_PRODUCER_EPOCH,
