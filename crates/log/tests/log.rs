@@ -264,6 +264,28 @@ fn aborted_transactions_are_found_anywhere_in_a_long_index() {
 }
 
 #[test]
+fn recovery_rebuilds_a_transaction_index_that_a_power_loss_has_torn() {
+    let config = || LogConfig { index_interval_bytes: 0, ..LogConfig::default() };
+    for written_bytes in 0..34 {
+        let (disk, log) = new_log(config());
+        for producer in 0..4 {
+            append(&log, transactional((producer, 0), 0, &["a"])).unwrap();
+            log.append_as_leader(&[marker((producer, 0), true, 0)], LeaderAppend::coordinator(0, 0)).unwrap();
+        }
+        let aborted = log.aborted_transactions(0, 8).unwrap();
+        log.close(true).unwrap();
+        let index = disk.open(&Path::new(DIR).join("00000000000000000000.txnindex"), Access::Write).unwrap();
+        let zeros = io::IoSlice::new(&[0; 34][written_bytes..]);
+        write_all_at(&*index, &mut [zeros], 3 * 34 + written_bytes as u64).unwrap();
+
+        let (log, _) =
+            open_simulated(&disk, LogOpening { was_clean: false, recovery_point: 6, ..with(config()) });
+        assert_eq!(log.aborted_transactions(0, 8).unwrap(), aborted, "{written_bytes} bytes written");
+        assert_eq!(index.size().unwrap(), 4 * 34, "{written_bytes} bytes written");
+    }
+}
+
+#[test]
 fn a_batch_that_its_marker_overtook_is_refused_for_its_epoch() {
     let (_, log) = new_log(LogConfig::default());
     append(&log, transactional((1, 0), 0, &["a"])).unwrap();

@@ -90,6 +90,19 @@ impl TransactionIndex {
         read_entries(&*file, 0..length).map_err(|e| self.file.error("read", e))
     }
 
+    /// Whether the entries ascend from `base_offset` on. A power loss can leave zeros in place of an
+    /// entry or of a part of it, and bisection would then skip the entries before them.
+    pub(crate) fn is_ascending(&self, base_offset: i64) -> Result<bool, StorageError> {
+        let entries = self.entries()?;
+        let is_possible = |entry: &AbortedTransaction| {
+            entry.first_offset < entry.last_offset && base_offset <= entry.last_offset
+        };
+        let is_before = |one: &AbortedTransaction, next: &AbortedTransaction| {
+            one.last_offset < next.last_offset && one.last_stable_offset <= next.last_stable_offset
+        };
+        Ok(entries.iter().all(is_possible) && entries.is_sorted_by(is_before))
+    }
+
     /// Visits the entries whose markers are at `offset` or later, until `visit` breaks. Every
     /// `read_committed` fetch comes here, so earlier entries are skipped by bisection.
     pub(crate) fn visit_from(

@@ -52,7 +52,8 @@ impl Segment {
             let (position, offset) = (batch.position, batch.base_offset);
             let is_there = batch.last_offset == entry.offset
                 && self.offset_index.is_ascending().ok()?
-                && self.time_index.is_ascending().ok()?;
+                && self.time_index.is_ascending().ok()?
+                && self.transaction_index.is_ascending(self.base_offset).ok()?;
             is_there.then_some(RecoveryStart { position, offset, indexed_to: entry.offset + 1 })
         };
         let beginning = RecoveryStart { position: 0, offset: self.base_offset, indexed_to: self.base_offset };
