@@ -128,6 +128,13 @@ impl File for ProcessFile {
         let length: usize = parts.iter().map(|part| part.len()).sum();
         let what = format!("write {length} at {position} of");
         self.view.run(&what, &self.path, || {
+            let is_segment = self.path.extension().is_some_and(|extension| extension == "log");
+            if is_segment && position < self.file.size()? {
+                // The rest of the old bytes could pass for records at the next recovery.
+                self.view
+                    .trace
+                    .violation(format_args!("{what} {}: its tail was not cut off", self.path.display()));
+            }
             if self.view.plants.swallows_write(&self.path) {
                 return Ok(length);
             }

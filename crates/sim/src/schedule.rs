@@ -6,6 +6,7 @@ use std::ops::Range;
 
 use klamm_log::disk::simulated::{Crash, Operation};
 
+use crate::focus::{Focus, Kind};
 use crate::network::{Cut, Party, Weather};
 use crate::random::Dice;
 use crate::run::Scenario;
@@ -42,73 +43,6 @@ pub(crate) enum Misfortune {
     Blocked(Vec<(Party, Party)>),
     /// Disks and network are well again.
     Heal,
-}
-
-/// Which misfortunes a run has. Some bugs need several of one kind in a row, which an even mix rarely gives.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub enum Focus {
-    /// All kinds.
-    Mixed,
-    /// Power losses of nodes that flush.
-    Power,
-    /// A power loss of a node that does not flush, and restarts.
-    Unflushed,
-    /// Leaders change on a slow network: kills, pauses and partitions.
-    Failover,
-    /// One node is cut off from the others for long, and goes on answering clients from what it knew.
-    Deposed,
-}
-
-impl Focus {
-    /// Returns the focus of a seed when none is asked for.
-    pub fn of_seed(seed: u64) -> Self {
-        use Focus::*;
-        *Dice::new(seed, "focus")
-            .pick(&[Mixed, Mixed, Mixed, Mixed, Power, Unflushed, Failover, Failover, Deposed])
-    }
-
-    /// Returns in how many of a hundred runs the nodes flush before they answer.
-    pub(crate) fn durable_percent(self) -> u64 {
-        match self {
-            Self::Mixed | Self::Failover | Self::Deposed => 60,
-            Self::Power => 100,
-            Self::Unflushed => 0,
-        }
-    }
-
-    /// Returns the kinds to draw from; one that stands twice is twice as likely.
-    fn kinds(self) -> &'static [Kind] {
-        use Kind::*;
-        match self {
-            Self::Mixed => &[
-                Kill, Kill, Power, Restart, Fall, Shortage, IoError, Clock, Cut, Cut, Weather, SlowDisk,
-                Pause, Heal, DiskFails, Block, Block, Block, Block,
-            ],
-            Self::Deposed => &[Cut, Cut, Pause, Clock],
-            Self::Power => &[Power, Power, Fall, SlowDisk],
-            Self::Unflushed => &[Power, Power, Fall, Weather, Block],
-            Self::Failover => &[Kill, Kill, Restart, Pause, Block, Block, Weather, Weather, Heal],
-        }
-    }
-}
-
-/// A kind of [`Misfortune`].
-#[derive(Clone, Copy)]
-enum Kind {
-    Kill,
-    Power,
-    Restart,
-    Fall,
-    Shortage,
-    IoError,
-    Clock,
-    Cut,
-    Weather,
-    SlowDisk,
-    Pause,
-    Heal,
-    DiskFails,
-    Block,
 }
 
 /// A misfortune and its time.
@@ -161,10 +95,10 @@ impl Schedule {
         let has_disk_faults = power_losses.is_none();
         let mut draw =
             Draw { dice, nodes, focus, may_lose_records, power_losses, is_durable, has_disk_faults };
-        let is_deposing = focus == Focus::Deposed && nodes > 1;
-        let end_ms = dice.within(if is_deposing { 15_000..25_000 } else { 6_000..15_000 });
+        let is_long = matches!(focus, Focus::Deposed | Focus::Dwindling) && nodes > 1;
+        let end_ms = dice.within(if is_long { 12_000..20_000 } else { 6_000..15_000 });
         let may_end_gently = nodes > 1 && (!has_disk_faults || dice.percent(50));
-        let (mut at_ms, mut steps) = (0, Vec::from_iter(is_deposing.then(|| draw.isolation())));
+        let (mut at_ms, mut steps) = (0, draw.opening());
         loop {
             at_ms += dice.within(50..2500);
             if at_ms >= end_ms {
@@ -234,6 +168,34 @@ impl Draw<'_> {
             Kind::DiskFails => Misfortune::DiskFails { node },
             Kind::Block => Misfortune::Blocked(self.blocked()),
         }
+    }
+
+    /// Returns the steps that the focus prescribes.
+    fn opening(&self) -> Vec<Step> {
+        match self.focus {
+            Focus::Deposed if self.nodes > 1 => vec![self.isolation()],
+            Focus::Dwindling if self.nodes > 1 => self.dwindling(),
+            _ => Vec::new(),
+        }
+    }
+
+    /// Two brokers stop and a third loses its power. The second has all committed records, and returns last.
+    fn dwindling(&self) -> Vec<Step> {
+        let [first, second, third] = [1, 2, 3].map(|turn| self.nodes - turn);
+        let misfortunes = [
+            (1500, Misfortune::Restart { node: first, down_ms: 4000 }),
+            (3000, Misfortune::Restart { node: second, down_ms: 8000 }),
+            (
+                4500,
+                Misfortune::Crash {
+                    nodes: vec![third],
+                    crash: Crash::Power,
+                    cut: Some(Cut::Deaf),
+                    down_ms: 4000,
+                },
+            ),
+        ];
+        misfortunes.map(|(at_ms, what)| Step { at_ms: at_ms + self.dice.below(500), what }).into()
     }
 
     /// One node loses all others. Clients reach both sides.

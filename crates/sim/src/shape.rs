@@ -9,6 +9,9 @@ use crate::network::Party;
 /// Where nodes of a cluster keep their data, the metadata log in the first. A single node has the first alone.
 pub(crate) const LOG_DIRS: [&str; 2] = ["/data", "/data-1"];
 
+/// `min.insync.replicas` of a cluster of several nodes.
+pub(crate) const MIN_ISR: usize = 2;
+
 const CONTROLLER_PORT: u16 = 9093;
 
 /// The cluster of a run.
@@ -109,7 +112,7 @@ impl Layout {
             "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT".to_owned(),
             self.quorum_setting(),
             "default.replication.factor=3".to_owned(),
-            "min.insync.replicas=2".to_owned(),
+            format!("min.insync.replicas={MIN_ISR}"),
             "replica.lag.time.max.ms=3000".to_owned(),
             "broker.session.timeout.ms=3000".to_owned(),
             "broker.heartbeat.interval.ms=500".to_owned(),
@@ -189,7 +192,7 @@ fn coordinator_settings(replicas: usize) -> Vec<String> {
         settings.push(format!("{topic}.num.partitions=2"));
         settings.push(format!("{topic}.replication.factor={replicas}"));
         if topic != "offsets.topic" {
-            settings.push(format!("{topic}.min.isr={}", replicas.min(2)));
+            settings.push(format!("{topic}.min.isr={}", replicas.min(MIN_ISR)));
         }
     }
     let times = [

@@ -2,6 +2,7 @@
 //!
 //! - Metadata at one offset is the same on all nodes, however they came to it.
 //! - A partition has one leader in an epoch.
+//! - The high watermark stands still while the ISR is smaller than `min.insync.replicas`.
 //! - Whoever the committed metadata has in the ISR or the ELR has everything that is committed, as soon as its broker knows of it.
 
 use std::collections::BTreeMap;
@@ -14,7 +15,7 @@ use klamm_metadata::partition::Partition;
 use klamm_metadata::{MetadataImage, TopicIdPartition};
 
 use crate::network::Call;
-use crate::shape::node_id;
+use crate::shape::{MIN_ISR, node_id};
 
 /// The topic of the group coordinators.
 const CONSUMER_OFFSETS: &str = "__consumer_offsets";
@@ -103,7 +104,19 @@ impl Nodes {
     fn note_leaders(&mut self, seen: &Seen) -> Result<(), String> {
         for (id, replica) in &seen.replicas {
             let Some(partition_epoch) = replica.led_in else { continue };
-            let end = self.committed.entry(*id).or_default().entry(partition_epoch).or_default();
+            let end = self
+                .committed
+                .entry(*id)
+                .or_default()
+                .entry(partition_epoch)
+                .or_insert(replica.high_watermark);
+            let known = seen.image.topics.partition(*id).filter(|it| it.partition_epoch == partition_epoch);
+            if let Some(known) = known.filter(|it| it.isr.len() < MIN_ISR && *end < replica.high_watermark) {
+                return Err(format!(
+                    "node {} commits records with too few in-sync replicas: {known:?}",
+                    seen.node
+                ));
+            }
             *end = replica.high_watermark.max(*end);
             let leader = *self.leaders.entry((*id, replica.leader_epoch)).or_insert(seen.node);
             if leader != seen.node {

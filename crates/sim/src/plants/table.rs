@@ -1,6 +1,6 @@
 //! All bugs that can be planted, and the runs in which each one shows.
 
-use crate::schedule::Focus;
+use crate::focus::Focus;
 use crate::shape::Shape;
 use crate::suite::Suite;
 
@@ -54,7 +54,7 @@ plants! {
         "a look-up in the index finds the batch behind the one wanted";
     TornBatchServed, "torn-batch-served", Records, One, Mixed,
         "a batch is served half";
-    TailKept, "tail-kept", Records, One, Power,
+    TailKept, "tail-kept", Records, One, Unflushed,
         "a torn batch is not cut off before the next append";
     OffsetRegress, "offset-regress", Records, One, Failover,
         "committed offsets go back when they are restored";
@@ -84,15 +84,15 @@ plants! {
         "a consumer is told a lower high watermark than before";
     ReplicaAltered, "replica-altered", Records, Three, Mixed,
         "a follower stores something else than its leader";
-    UncleanElection, "unclean-election", Records, Separate, Failover,
+    UncleanElection, "unclean-election", Records, Separate, Dwindling,
         "a replica that is not in sync is elected";
-    MinIsrIgnored, "min-isr-ignored", Records, Separate, Failover,
+    MinIsrIgnored, "min-isr-ignored", Records, Separate, Dwindling,
         "acks=all needs one replica in sync where two were asked for";
     MetadataNotFlushed, "metadata-not-flushed", Records, Three, Power,
         "metadata counts before it is durable";
     VoteForgotten, "vote-forgotten", Records, Three, Mixed,
         "a vote is not stored before it is given";
-    CrashUnnoticed, "crash-unnoticed", Records, Three, Unflushed,
+    CrashUnnoticed, "crash-unnoticed", Records, Separate, Dwindling,
         "a broker that lost records stays in the ISR when it returns";
     StaleIsr, "stale-isr", Records, Three, Failover,
         "the ISR keeps replicas that are behind";

@@ -60,7 +60,7 @@ async fn copy_batch(
         BTreeMap::from([(from.clone(), GroupOffset { leader_epoch, ..GroupOffset::new(next_offset) })]);
     let group = consumer.group_metadata().ok_or("no group")?;
     producer.send_offsets_to_transaction(&offsets, &group).await?;
-    workload.maybe_stall(name, 2).await;
+    workload.maybe_stall(name, 6).await;
     producer.commit_transaction().await?;
     workload
         .trace

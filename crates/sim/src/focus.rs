@@ -1,0 +1,74 @@
+//! The focus of a run: the kinds of misfortune that its schedule is drawn from.
+
+use crate::random::Dice;
+
+/// Which misfortunes a run has. Some bugs need several of one kind in a row, which an even mix rarely gives.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum Focus {
+    /// All kinds.
+    Mixed,
+    /// Power losses of nodes that flush.
+    Power,
+    /// A power loss of a node that does not flush, and restarts.
+    Unflushed,
+    /// Leaders change on a slow network: kills, pauses and partitions.
+    Failover,
+    /// One node is cut off from the others for long, and goes on answering clients from what it knew.
+    Deposed,
+    /// Brokers stop one after the other, and the one with the fewest records returns first.
+    Dwindling,
+}
+
+impl Focus {
+    /// Returns the focus of a seed when none is asked for.
+    pub fn of_seed(seed: u64) -> Self {
+        use Focus::*;
+        *Dice::new(seed, "focus")
+            .pick(&[Mixed, Mixed, Mixed, Mixed, Power, Unflushed, Failover, Failover, Deposed, Dwindling])
+    }
+
+    /// Returns in how many of a hundred runs the nodes flush before they answer.
+    pub(crate) fn durable_percent(self) -> u64 {
+        match self {
+            Self::Mixed | Self::Failover | Self::Deposed => 60,
+            Self::Dwindling => 30,
+            Self::Power => 100,
+            Self::Unflushed => 0,
+        }
+    }
+
+    /// Returns the kinds to draw from; one that stands twice is twice as likely.
+    pub(crate) fn kinds(self) -> &'static [Kind] {
+        use Kind::*;
+        match self {
+            Self::Mixed => &[
+                Kill, Kill, Power, Restart, Fall, Shortage, IoError, Clock, Cut, Cut, Weather, SlowDisk,
+                Pause, Heal, DiskFails, Block, Block, Block, Block,
+            ],
+            Self::Deposed => &[Cut, Cut, Pause, Clock],
+            Self::Dwindling => &[Cut, SlowDisk, Clock],
+            Self::Power => &[Power, Power, Fall, SlowDisk],
+            Self::Unflushed => &[Power, Power, Fall, Weather, Block],
+            Self::Failover => &[Kill, Kill, Restart, Pause, Block, Block, Weather, Weather, Heal],
+        }
+    }
+}
+
+/// A kind of misfortune.
+#[derive(Clone, Copy)]
+pub(crate) enum Kind {
+    Kill,
+    Power,
+    Restart,
+    Fall,
+    Shortage,
+    IoError,
+    Clock,
+    Cut,
+    Weather,
+    SlowDisk,
+    Pause,
+    Heal,
+    DiskFails,
+    Block,
+}
