@@ -11,6 +11,8 @@ pub(super) const CHUNK: u64 = 500_000;
 const WORDS_PER_LINE: u64 = 10;
 const KEYS: u64 = 10_000;
 const TABLE_ROWS: u64 = 100_000;
+/// Joined streams are sent in turns, so that no fetch finds one of them a whole window ahead.
+const JOIN_SLICE: u64 = 5000;
 
 #[derive(Clone, Copy)]
 pub(super) enum Workload {
@@ -60,10 +62,10 @@ impl Workload {
         match self {
             Self::WordCount => topics.send("input", numbers.step_by(WORDS_PER_LINE as usize).map(line)),
             Self::WindowedCount => topics.send("input", numbers.map(|number| user(KEYS, number))),
-            Self::StreamJoin => {
-                topics.send("input", numbers.clone().step_by(2).map(order))?;
-                topics.send("other", numbers.skip(1).step_by(2).map(order))
-            }
+            Self::StreamJoin => numbers.step_by(JOIN_SLICE as usize).try_for_each(|first| {
+                topics.send("input", (first..first + JOIN_SLICE).step_by(2).map(order))?;
+                topics.send("other", (first + 1..first + JOIN_SLICE).step_by(2).map(order))
+            }),
             Self::TableJoin => {
                 let rows = if numbers.start == 0 { 0..TABLE_ROWS } else { 0..0 };
                 topics.send(
