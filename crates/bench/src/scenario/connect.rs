@@ -31,7 +31,7 @@ const JVM_OPTIONS: [&str; 4] = ["-Xms256M", "-Xmx2G", "-XX:+UseG1GC", "-XX:MaxGC
 
 pub(super) fn scenario() -> Scenario {
     Scenario {
-        name: "connect".to_owned(),
+        name: "connect-files".to_owned(),
         about: "a Connect worker copies lines of 100 bytes from a file to a topic as JSON, and back"
             .to_owned(),
         floor: None,
