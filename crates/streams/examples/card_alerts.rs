@@ -29,7 +29,7 @@ async fn main() -> Result<(), BoxError> {
             windowed.map_or_else(String::new, |windowed| windowed.key.clone())
         })
         .to("card-alerts");
-    let streams = Streams::start(builder.build()?, demo.config("card-alerts")).await?;
+    let streams = Streams::start(builder.build()?, demo.fresh_config("card-alerts")?).await?;
 
     let payments = [
         ("4000-01", "12.50", 0),

@@ -32,17 +32,14 @@ async fn main() -> Result<(), BoxError> {
             (visit.map_or_else(String::new, |visit| visit.key.clone()), format!("{path}in {seconds} s"))
         })
         .to("visits");
-    let streams = Streams::start(builder.build()?, demo.config("visits")).await?;
+    let mut config = demo.fresh_config("visits")?;
+    // Ended sessions are otherwise looked for at most once a second, when a record arrives.
+    config.set("__emit.interval.ms.kstreams.windowed.aggregation__", "0")?;
+    let streams = Streams::start(builder.build()?, config).await?;
 
-    // The last click is another visit: it moves the time on, so that the first one can end. Ended
-    // sessions are looked for once a second.
-    let clicks = [("ada", "/", 0), ("ada", "/docs", 5), ("ada", "/docs/streams", 25)];
-    let click = async {
-        demo.send("clicks", &clicks).await?;
-        tokio::time::sleep(Duration::from_millis(1100)).await;
-        demo.send("clicks", &[("ada", "/", 90)]).await
-    };
+    // The last click is another visit: it moves the time on, so that the first one can end.
+    let clicks = [("ada", "/", 0), ("ada", "/docs", 5), ("ada", "/docs/streams", 25), ("ada", "/", 90)];
     let show = |visitor: String, visit: String| format!("{visitor}: {visit}");
-    demo.print("visits", 1, click, show).await?;
+    demo.print("visits", 1, demo.send("clicks", &clicks), show).await?;
     Ok(streams.close().await?)
 }

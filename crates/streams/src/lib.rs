@@ -54,4 +54,5 @@ pub use self::windows::{
 /// The guide's examples, run as tests.
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/streams.md")]
+#[doc = include_str!("../../../docs/streams-running.md")]
 struct Guide;

@@ -44,6 +44,14 @@ impl Demo {
         config
     }
 
+    /// The same for a new application that ignores earlier input. An example that sends records of
+    /// the future needs this, since a second run would otherwise find its windows closed.
+    pub(crate) fn fresh_config(&self, name: &str) -> Result<StreamsConfig, BoxError> {
+        let mut config = self.config(&format!("{name}-{}", SystemTime::UNIX_EPOCH.elapsed()?.as_secs()));
+        config.set("auto.offset.reset", "latest")?;
+        Ok(config)
+    }
+
     /// Sends records: key, value, and seconds from now. Returns the offsets of the last ones.
     pub(crate) async fn send(
         &self,
