@@ -41,8 +41,7 @@ impl Draft<'_> {
 
     fn may_assign(&self, surroundings: &Surroundings<'_>) -> bool {
         let interval_ms = surroundings.assignment_interval_ms(self.group_id);
-        let assigned_ms = self.state.assigned_ms;
-        assigned_ms == 0 || interval_ms == 0 || surroundings.now.wall_ms >= assigned_ms + interval_ms
+        surroundings.now.has_waited(self.state.assigned_ms, interval_ms)
     }
 
     fn assignor(&self, surroundings: &Surroundings<'_>) -> ConsumerAssignor {

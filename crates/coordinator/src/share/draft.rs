@@ -93,7 +93,7 @@ impl<'g> Draft<'g> {
     /// Computes the target assignment of the present epoch, unless it is there or the last one is too young.
     pub(super) fn assign_if_due(&mut self, cluster: &ClusterView, interval_ms: i64, now: Moment) {
         let State { epoch, assignment_epoch, assigned_ms, .. } = *self.state;
-        let is_too_young = assigned_ms != 0 && interval_ms != 0 && now.wall_ms < assigned_ms + interval_ms;
+        let is_too_young = !now.has_waited(assigned_ms, interval_ms);
         if assignment_epoch >= epoch || is_too_young {
             return;
         }

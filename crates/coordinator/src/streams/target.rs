@@ -25,7 +25,7 @@ impl Draft<'_> {
         }
         let (assigned_ms, interval_ms) = (self.state.assigned_ms, terms.assignment_interval_ms);
         let now_ms = surroundings.now.wall_ms;
-        let is_due = assigned_ms == 0 || interval_ms == 0 || now_ms >= assigned_ms + interval_ms;
+        let is_due = surroundings.now.has_waited(assigned_ms, interval_ms);
         if is_due {
             self.assign(group, terms, plan, now_ms);
         }
