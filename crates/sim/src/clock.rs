@@ -24,6 +24,11 @@ impl WallClock {
         Self { start: Instant::now(), drift_ppm, set_by_ms: Arc::default() }
     }
 
+    /// Sets it to so much ahead of true time.
+    pub(crate) fn set_ahead(&self, by_ms: i64) {
+        self.set_by_ms.store(by_ms, Ordering::Relaxed);
+    }
+
     /// Sets it forward, or back.
     pub(crate) fn jump(&self, by_ms: i64) {
         self.set_by_ms.fetch_add(by_ms, Ordering::Relaxed);

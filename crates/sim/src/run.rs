@@ -145,7 +145,7 @@ impl Run {
             return Ok(());
         }
         // Transactions time out by the wall clock, as in Kafka: no clock may stay behind the start of one.
-        self.cluster.machines().for_each(|machine| machine.clock.jump(self.schedule.clock_jumps_ms()));
+        self.cluster.machines().for_each(|machine| machine.clock.set_ahead(self.schedule.clock_jumps_ms()));
         match self.schedule.ends_gently {
             true => self.calm_down().await?,
             false => self.recover().await?,

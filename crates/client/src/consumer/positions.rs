@@ -225,6 +225,20 @@ impl Positions {
         self.states.insert(partition, state);
     }
 
+    /// Starts a partition at an offset whose leader epoch may be known.
+    pub(super) fn resume(&mut self, partition: &TopicPartition, at: &GroupOffset) {
+        self.start(partition.clone(), StartAt::Offset(at.offset));
+        if let Some(state) = self.states.get_mut(partition) {
+            state.start_from(at.offset, at.leader_epoch.unwrap_or(-1));
+        }
+    }
+
+    /// Returns the leader epoch of the batch before a partition's position, if that is `offset`.
+    pub(super) fn epoch_before(&self, partition: &TopicPartition, offset: i64) -> Option<i32> {
+        let state = self.states.get(partition)?;
+        (state.position == offset && state.leader_epoch >= 0).then_some(state.leader_epoch)
+    }
+
     pub(super) fn remove(&mut self, partition: &TopicPartition) {
         self.drop_buffered(partition);
         self.states.remove(partition);

@@ -38,6 +38,8 @@ pub(super) struct Input {
     is_paused: bool,
     /// The offset behind everything that was fetched, transaction markers included.
     fetched_to: Option<i64>,
+    /// The end and the leader epoch of the batch that was decoded last.
+    decoded: Option<(i64, i32)>,
     /// Since when the broker has had no more records.
     at_end_since: Option<Instant>,
 }
@@ -62,6 +64,7 @@ impl Active {
             buffered_bytes: 0,
             is_paused: false,
             fetched_to: committed,
+            decoded: None,
             at_end_since: None,
         });
     }
@@ -103,13 +106,16 @@ impl Active {
 
     /// Returns the offsets to commit. A task that has only sent records names its offsets, too, since
     /// the coordinator fences a zombie by them.
-    pub(super) fn offsets(&self) -> impl Iterator<Item = (TopicPartition, GroupOffset)> {
+    pub(super) fn offsets(&self, consumer: &Consumer) -> impl Iterator<Item = (TopicPartition, GroupOffset)> {
         self.inputs.iter().filter_map(|input| {
             let offset = input
                 .position(&self.task)
                 .filter(|offset| self.has_sent || Some(*offset) != input.committed)?;
             let metadata = self.task.progress(input.queue);
-            Some((input.partition.clone(), GroupOffset { metadata, ..GroupOffset::new(offset) }))
+            let leader_epoch = consumer.leader_epoch_before(&input.partition, offset);
+            let leader_epoch =
+                leader_epoch.or(input.decoded.filter(|(end, _)| offset <= *end).map(|(_, epoch)| epoch));
+            Some((input.partition.clone(), GroupOffset { offset, leader_epoch, metadata }))
         })
     }
 
@@ -170,6 +176,7 @@ impl Input {
         while task.queue(self.queue).len() == 0 {
             let Some(batch) = self.batches.pop_front() else { return Ok(false) };
             self.buffered_bytes -= batch.size();
+            self.decoded = Some((batch.next_offset(), batch.header().partition_leader_epoch));
             self.consumed_bytes += batch.size() as u64;
             for record in &batch {
                 let record = raw_record(&self.partition, record?);

@@ -113,6 +113,18 @@ impl Consumer {
         self.shared.wake.notify_one();
     }
 
+    /// The same at a committed offset. Its leader epoch keeps the consumer from asking a former leader,
+    /// for which the offset may be out of range (KIP-320).
+    pub fn assign_committed(&self, partition: &TopicPartition, committed: &GroupOffset) {
+        self.shared.state.lock().positions.resume(partition, committed);
+        self.shared.wake.notify_one();
+    }
+
+    /// Returns the leader epoch to commit with an offset; `None` unless it is the partition's position.
+    pub fn leader_epoch_before(&self, partition: &TopicPartition, offset: i64) -> Option<i32> {
+        self.shared.state.lock().positions.epoch_before(partition, offset)
+    }
+
     /// Removes a partition from an assignment made by hand, with the records fetched ahead for it.
     pub fn unassign(&self, partition: &TopicPartition) {
         self.shared.state.lock().positions.remove(partition);

@@ -130,9 +130,10 @@ impl StreamThread {
         let mut active = Active::new(topology.make_task(&self.plan.part(id).members, graph)?, stores);
         for partition in self.plan.inputs(id, &lookup.counts) {
             let committed = lookup.committed.get(&partition);
-            let start =
-                committed.map_or_else(|| self.reset(&partition), |it| Ok(StartAt::Offset(it.offset)))?;
-            self.consumer.assign_also(partition.clone(), start);
+            match committed {
+                Some(committed) => self.consumer.assign_committed(&partition, committed),
+                None => self.consumer.assign_also(partition.clone(), self.reset(&partition)?),
+            }
             active.add_input(partition, committed);
         }
         self.active.insert(id, active);

@@ -55,7 +55,8 @@ impl StreamThread {
         let began = Instant::now();
         self.active.values_mut().try_for_each(|active| active.task.prepare_commit())?;
         self.sender.flush(&mut self.active).await?;
-        let offsets: BTreeMap<_, _> = self.active.values().flat_map(Active::offsets).collect();
+        let offsets: BTreeMap<_, _> =
+            self.active.values().flat_map(|it| it.offsets(&self.consumer)).collect();
         if !offsets.is_empty() || self.active.values().any(|active| active.has_sent) {
             let member =
                 self.member.as_ref().and_then(StreamsMember::group_metadata).ok_or(StreamsError::Fenced)?;
