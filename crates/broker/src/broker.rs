@@ -28,7 +28,7 @@ use crate::environment::Environment;
 use crate::limits::METADATA_WAIT_MS_MAX;
 use crate::metrics::Metrics;
 use crate::peers::Peers;
-use crate::replicas::directory_assignments::UntoldReplicas;
+use crate::replicas::directory_assignments::DirectoryAssignments;
 use crate::replicas::offline_directories::OfflineDirectories;
 use crate::replicas::partition::HostedTopics;
 use crate::replicas::replica_move::Moves;
@@ -67,7 +67,7 @@ pub(crate) struct Broker {
     pub(crate) controllers: Peers,
     pub(crate) fetch_sessions: Mutex<FetchSessions>,
     pub(crate) moves: Moves,
-    pub(crate) untold_replicas: UntoldReplicas,
+    pub(crate) directory_assignments: DirectoryAssignments,
     pub(crate) isr_changes: IsrChanges,
     pub(crate) fetchers: Fetchers,
     pub(crate) throttles: Throttles,

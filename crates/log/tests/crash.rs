@@ -361,17 +361,17 @@ fn records_that_are_missing_in_the_middle_are_noted() {
         let config = Arc::new(LogConfig { compact, ..(*opening.config).clone() });
         let recovery = LogOpening { config, was_clean: false, is_contiguous: false, ..opening };
         let (log, report) = open_simulated(&disk, recovery);
-        assert_eq!((log.log_end_offset(), log.gap()), (end, report.gap));
-        assert_eq!(log.gap().is_none(), compact, "compaction may have taken them");
-        let Some(gap) = log.gap() else { continue };
+        assert_eq!((log.log_end_offset(), log.first_missing_offset()), (end, report.gap));
+        assert_eq!(log.first_missing_offset().is_none(), compact, "compaction may have taken them");
+        let Some(gap) = log.first_missing_offset() else { continue };
         assert_eq!(
             gap,
             log.segment_base_offsets()[0] + values(&log, 0).iter().take_while(|it| it.0 < gap).count() as i64
         );
         log.truncate_to(gap + 1, 0).unwrap();
-        assert_eq!(log.gap(), Some(gap));
+        assert_eq!(log.first_missing_offset(), Some(gap));
         log.truncate_to(gap, 0).unwrap();
-        assert_eq!((log.gap(), log.log_end_offset()), (None, gap));
+        assert_eq!((log.first_missing_offset(), log.log_end_offset()), (None, gap));
         log.check_invariants();
     }
 }

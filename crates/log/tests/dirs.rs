@@ -107,23 +107,23 @@ fn records_that_are_missing_in_the_middle_are_known_after_an_orderly_stop() {
     disk.remove(Path::new("/a/topic-0/00000000000000000001.log")).unwrap();
 
     let (dirs, log) = start();
-    assert_eq!(log.gap(), Some(1));
+    assert_eq!(log.first_missing_offset(), Some(1));
     log.flush(4).unwrap();
     dirs.checkpoint_offsets().unwrap();
     drop((dirs, log));
     let (dirs, log) = start();
-    assert_eq!((log.gap(), log.log_end_offset()), (Some(1), 4), "after a crash");
+    assert_eq!((log.first_missing_offset(), log.log_end_offset()), (Some(1), 4), "after a crash");
     log.begin_epoch(1, false);
     dirs.close(7, 1).unwrap();
     drop((dirs, log));
     let (dirs, log) = start();
-    assert_eq!((log.gap(), log.log_end_offset()), (Some(1), 4), "after a stop");
+    assert_eq!((log.first_missing_offset(), log.log_end_offset()), (Some(1), 4), "after a stop");
     log.begin_epoch(2, true);
-    assert_eq!(log.gap(), None);
+    assert_eq!(log.first_missing_offset(), None);
     dirs.close(8, 1).unwrap();
     drop((dirs, log));
     let (dirs, log) = start();
-    assert_eq!((dirs.directories()[0].was_clean(), log.gap()), (true, None));
+    assert_eq!((dirs.directories()[0].was_clean(), log.first_missing_offset()), (true, None));
 }
 
 #[test]
@@ -433,7 +433,7 @@ fn replicas_of_two_topics_of_one_name_are_both_kept() {
         dirs.choose(&partition(0), Uuid::from_u128(topic_id));
         assert_eq!(dirs.get(&partition(0)).unwrap().log.log_end_offset(), records);
     }
-    dirs.set_namesakes_aside(|_| true, 0);
+    dirs.rename_namesakes_to_stray(|_| true, 0);
     dirs.close(1, 1).unwrap();
     drop(dirs);
     disk.restart(Crash::Process);

@@ -77,13 +77,13 @@ fn a_move_takes_along_what_is_known_to_be_missing() {
     dirs.start_move(&partition(0), to, 0).unwrap();
     while !dirs.copy_step(&moving(&dirs), 1 << 20, 0).unwrap().is_caught_up {}
     let moved = dirs.finish_move(&moving(&dirs), 0).unwrap();
-    assert_eq!((moved.log.gap(), moved.log.log_end_offset()), (Some(1), 4));
+    assert_eq!((moved.log.first_missing_offset(), moved.log.log_end_offset()), (Some(1), 4));
     dirs.close(1, 1).unwrap();
     drop((dirs, moved));
     disk.restart(Crash::Process);
     let dirs = open(&disk, &["/a", "/b"]).unwrap();
     load(&dirs, 1);
-    assert_eq!(dirs.get(&partition(0)).unwrap().log.gap(), Some(1), "after a stop");
+    assert_eq!(dirs.get(&partition(0)).unwrap().log.first_missing_offset(), Some(1), "after a stop");
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! What a leader knows of one follower.
 
-use crate::leader::{FollowerFetch, Moment};
+use crate::leader::{FollowerFetch, LogPosition};
 
 /// An offset of a follower that has not fetched yet.
 pub(crate) const UNKNOWN_OFFSET: i64 = -1;
@@ -26,7 +26,7 @@ pub struct FollowerState {
 }
 
 impl FollowerState {
-    pub(crate) fn new(is_in_sync: bool, moment: Moment) -> Self {
+    pub(crate) fn new(is_in_sync: bool, moment: LogPosition) -> Self {
         Self {
             log_start_offset: UNKNOWN_OFFSET,
             end_offset: UNKNOWN_OFFSET,
@@ -39,7 +39,7 @@ impl FollowerState {
     }
 
     /// The leader is in a new epoch: who is in sync gets the whole time to fetch in it.
-    pub(crate) fn start_epoch(&mut self, is_in_sync: bool, moment: Moment) {
+    pub(crate) fn start_epoch(&mut self, is_in_sync: bool, moment: LogPosition) {
         let since_ms = if is_in_sync { moment.now_ms } else { NEVER_MS };
         (self.caught_up_ms, self.last_fetch_ms) = (since_ms, since_ms);
         self.leader_end_offset = moment.end_offset;
@@ -52,7 +52,7 @@ impl FollowerState {
     }
 
     /// Who asks for the leader's end has caught up now; who asks for what was the end at its previous fetch had caught up then.
-    pub(crate) fn note_fetch(&mut self, fetch: FollowerFetch, moment: Moment) {
+    pub(crate) fn note_fetch(&mut self, fetch: FollowerFetch, moment: LogPosition) {
         if fetch.fetch_offset >= moment.end_offset {
             self.caught_up_ms = self.caught_up_ms.max(moment.now_ms);
         } else if fetch.fetch_offset >= self.leader_end_offset {
@@ -66,7 +66,7 @@ impl FollowerState {
     }
 
     /// Whether it had all that the leader has a short while ago.
-    pub fn is_caught_up(&self, moment: Moment) -> bool {
+    pub fn is_caught_up(&self, moment: LogPosition) -> bool {
         self.end_offset == moment.end_offset
             || moment.now_ms.saturating_sub(self.caught_up_ms) <= moment.lag_time_max_ms
     }

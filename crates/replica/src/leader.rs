@@ -22,7 +22,7 @@ const ANY_BROKER_EPOCH: i64 = -1;
 
 /// What a step looks at beside the leader's own state.
 #[derive(Debug, Clone, Copy)]
-pub struct Moment {
+pub struct LogPosition {
     /// A time that never goes back, in milliseconds.
     pub now_ms: i64,
     /// The log's high watermark.
@@ -130,7 +130,7 @@ impl Leader {
         broker_id: i32,
         partition: &Partition,
         broker_epoch: impl Fn(i32) -> Option<i64>,
-        moment: Moment,
+        moment: LogPosition,
     ) -> Self {
         let mut leader = Self {
             broker_id,
@@ -199,7 +199,7 @@ impl Leader {
         &mut self,
         partition: &Partition,
         broker_epoch: impl Fn(i32) -> Option<i64>,
-        moment: Moment,
+        moment: LogPosition,
     ) -> LeaderStep {
         self.note_brokers(&broker_epoch);
         if partition.partition_epoch <= self.partition_epoch && partition.leader_epoch <= self.leader_epoch {
@@ -221,14 +221,14 @@ impl Leader {
     pub fn brokers_changed(
         &mut self,
         broker_epoch: impl Fn(i32) -> Option<i64>,
-        moment: Moment,
+        moment: LogPosition,
     ) -> LeaderStep {
         self.note_brokers(broker_epoch);
         self.advance(moment)
     }
 
     /// The leader's own log grew.
-    pub fn appended(&self, moment: Moment) -> LeaderStep {
+    pub fn appended(&self, moment: LogPosition) -> LeaderStep {
         self.advance(moment)
     }
 
@@ -236,7 +236,7 @@ impl Leader {
     ///
     /// # Errors
     /// When the fetch does not count.
-    pub fn fetched(&mut self, fetch: FollowerFetch, moment: Moment) -> Result<LeaderStep, FetchRefused> {
+    pub fn fetched(&mut self, fetch: FollowerFetch, moment: LogPosition) -> Result<LeaderStep, FetchRefused> {
         let id = fetch.replica_id;
         let state = self.followers.get_mut(&id).ok_or(FetchRefused::NoReplica(id))?;
         if fetch.broker_epoch >= 0 && state.registered_epoch.is_some_and(|epoch| epoch > fetch.broker_epoch) {
@@ -248,7 +248,7 @@ impl Leader {
     }
 
     /// Looks for replicas that lag; call it every half of `replica.lag.time.max.ms`.
-    pub fn check_lag(&mut self, moment: Moment) -> LeaderStep {
+    pub fn check_lag(&mut self, moment: LogPosition) -> LeaderStep {
         let step = self.advance(moment);
         if self.pending.is_some() {
             return step;
@@ -267,7 +267,7 @@ impl Leader {
         &mut self,
         proposal: &IsrProposal,
         answer: ProposalAnswer,
-        moment: Moment,
+        moment: LogPosition,
     ) -> LeaderStep {
         if self.pending.as_ref() != Some(proposal) {
             return LeaderStep::default();
@@ -302,7 +302,7 @@ impl Leader {
     }
 
     /// Where epochs were passed over, somebody else may have led meanwhile, and the followers been cut: what they have is not known.
-    fn start_epoch(&mut self, leader_epoch: i32, moment: Moment) {
+    fn start_epoch(&mut self, leader_epoch: i32, moment: LogPosition) {
         let had_all_along = leader_epoch == self.leader_epoch + 1;
         self.leader_epoch = leader_epoch;
         self.epoch_start_offset = moment.end_offset;
@@ -314,7 +314,7 @@ impl Leader {
         }
     }
 
-    fn follow_replicas(&mut self, replicas: &[i32], moment: Moment) {
+    fn follow_replicas(&mut self, replicas: &[i32], moment: LogPosition) {
         self.followers.retain(|id, _| replicas.contains(id));
         for &id in replicas.iter().filter(|id| **id != self.broker_id) {
             let is_in_sync = self.isr.contains(&id);
@@ -329,13 +329,13 @@ impl Leader {
         }
     }
 
-    fn advance(&self, moment: Moment) -> LeaderStep {
+    fn advance(&self, moment: LogPosition) -> LeaderStep {
         let high_watermark = self.committed(moment).filter(|offset| *offset > moment.high_watermark);
         LeaderStep { high_watermark, proposal: None }
     }
 
     /// Up to where all have it that count: the maximal ISR, and who has just caught up and may join.
-    fn committed(&self, moment: Moment) -> Option<i64> {
+    fn committed(&self, moment: LogPosition) -> Option<i64> {
         if self.isr.len() < self.min_isr(moment.min_insync_replicas) {
             return None;
         }
@@ -351,7 +351,7 @@ impl Leader {
         self.isr.contains(&id) || self.pending.as_ref().is_some_and(is_pending)
     }
 
-    fn expansion(&mut self, id: i32, moment: Moment) -> Option<IsrProposal> {
+    fn expansion(&mut self, id: i32, moment: LogPosition) -> Option<IsrProposal> {
         if self.pending.is_some() || self.isr.contains(&id) {
             return None;
         }

@@ -28,5 +28,5 @@ pub use fetch_session::{
 };
 pub use fetcher::{FetchKey, Fetcher, FetcherRequest, Position};
 pub use follower_state::FollowerState;
-pub use leader::{FetchRefused, FollowerFetch, IsrProposal, Leader, LeaderStep, Moment, ProposalAnswer};
+pub use leader::{FetchRefused, FollowerFetch, IsrProposal, Leader, LeaderStep, LogPosition, ProposalAnswer};
 pub use throttle::Throttle;

@@ -18,7 +18,7 @@ use tokio::time::{Instant, Sleep};
 use crate::broker::Broker;
 use crate::connections::dispatch;
 use crate::connections::peer::Peer;
-use crate::connections::request::{Fault, LaterResponse, Outcome, Response};
+use crate::connections::request::{LaterResponse, Outcome, RequestError, Response};
 use crate::controller::dead_brokers;
 use crate::limits::{AUTHENTICATION_MS_MAX, REQUESTS_IN_FLIGHT_MAX, SHUTDOWN_GRACE_MS, UNSENT_BYTES_MAX};
 
@@ -48,7 +48,7 @@ pub(crate) enum Closed {
     Frame(#[from] FrameError),
     /// A request could not be answered.
     #[error("{0}")]
-    Request(#[from] Fault),
+    Request(#[from] RequestError),
 }
 
 /// Serves a connection until it ends.
@@ -65,7 +65,7 @@ pub(crate) async fn serve(broker: Arc<Broker>, stream: Stream, peer: Peer, pool:
         .await
     };
     // Requests before the one that ends the connection are answered, as they are where they come one at a time.
-    if matches!(closed, Closed::Unauthenticated | Closed::Request(Fault::LoginFailed(_))) {
+    if matches!(closed, Closed::Unauthenticated | Closed::Request(RequestError::LoginFailed(_))) {
         // Whoever tries passwords gets few answers.
         tokio::time::sleep(connection.failed_login_delay()).await;
     }
@@ -227,7 +227,7 @@ impl Connection {
                 self.unanswered.push_back(Answer::Ready(response));
             }
             Outcome::Later(waiting) => self.unanswered.push_back(Answer::Waiting(waiting)),
-            Outcome::Exclusive(waiting) => {
+            Outcome::BlocksConnection(waiting) => {
                 self.is_held = true;
                 self.unanswered.push_back(Answer::Holding(waiting));
             }

@@ -15,7 +15,7 @@ use crate::connections::forwarding;
 use crate::connections::peer::ListenerRole;
 use crate::connections::peer::Peer;
 use crate::connections::refusals::{self, Refusal};
-use crate::connections::request::{Fault, HandlerResult, Outcome, RequestContext};
+use crate::connections::request::{HandlerResult, Outcome, RequestContext, RequestError};
 use crate::handlers;
 use crate::security::access;
 use crate::security::authentication::{self, Admission};
@@ -237,12 +237,12 @@ pub(crate) fn handle(
         return authentication::answer_raw(broker, peer, frame, received_at);
     }
     let mut reader = Reader::new(frame);
-    let (api, header) = header::decode_request(&mut reader).map_err(Fault::Header)?;
-    let entry = find(api, peer.role).ok_or(Fault::NotServed(api))?;
+    let (api, header) = header::decode_request(&mut reader).map_err(RequestError::Header)?;
+    let entry = find(api, peer.role).ok_or(RequestError::NotServed(api))?;
     broker.metrics().received(api, header.request_api_version);
     if let Admission::Refused(error_code) = peer.session.admit(api)? {
         let context = RequestContext::new(broker, peer, &header, api, 0, received_at);
-        let refuse = entry.denial().ok_or(Fault::NotAuthenticated(api))?;
+        let refuse = entry.denial().ok_or(RequestError::NotAuthenticated(api))?;
         return Ok(match refuse(&context, reader, error_code)? {
             Outcome::Respond(response) => Outcome::Last(response),
             other => other,
@@ -258,7 +258,9 @@ pub(crate) fn handle(
     let context = RequestContext::new(broker, peer, &header, api, now_ms, received_at);
     request_quota::metered(&context, || match (entry.preparation, entry.refusal) {
         (Some(prepare), _) => prepare(&context, reader),
-        (None, Some(_)) => Ok(Outcome::Exclusive(forwarding::forward(broker, peer, frame, received_at))),
+        (None, Some(_)) => {
+            Ok(Outcome::BlocksConnection(forwarding::forward(broker, peer, frame, received_at)))
+        }
         (None, None) => serve(&context, entry, reader),
     })
 }
@@ -274,8 +276,8 @@ pub(crate) fn run(
     received_at: Instant,
 ) -> HandlerResult {
     let mut reader = Reader::new(frame);
-    let (api, header) = header::decode_request(&mut reader).map_err(Fault::Header)?;
-    let entry = find(api, peer.role).ok_or(Fault::NotServed(api))?;
+    let (api, header) = header::decode_request(&mut reader).map_err(RequestError::Header)?;
+    let entry = find(api, peer.role).ok_or(RequestError::NotServed(api))?;
     check_version(broker, api, header.request_api_version)?;
     let now_ms = broker.environment().clock.now_ms();
     serve(&RequestContext::new(broker, peer, &header, api, now_ms, received_at), entry, reader)
@@ -293,8 +295,8 @@ pub(crate) fn refuse(
     error_code: ErrorCode,
 ) -> HandlerResult {
     let mut reader = Reader::new(frame);
-    let (api, header) = header::decode_request(&mut reader).map_err(Fault::Header)?;
-    let refusal = find(api, peer.role).and_then(|entry| entry.refusal).ok_or(Fault::NotServed(api))?;
+    let (api, header) = header::decode_request(&mut reader).map_err(RequestError::Header)?;
+    let refusal = find(api, peer.role).and_then(|entry| entry.refusal).ok_or(RequestError::NotServed(api))?;
     let now_ms = broker.environment().clock.now_ms();
     refusal(&RequestContext::new(broker, peer, &header, api, now_ms, received_at), reader, error_code)
 }
@@ -303,12 +305,18 @@ pub(crate) fn refuse(
 fn serve(context: &RequestContext<'_>, entry: &Served, body: Reader<'_>) -> HandlerResult {
     match access::check(context, &body)? {
         Ok(()) => (entry.handler)(context, body),
-        Err(error_code) => entry.denial().ok_or(Fault::NotAllowed(entry.api))?(context, body, error_code),
+        Err(error_code) => {
+            entry.denial().ok_or(RequestError::NotAllowed(entry.api))?(context, body, error_code)
+        }
     }
 }
 
-fn check_version(broker: &Broker, api: ApiKey, version: i16) -> Result<(), Fault> {
-    if is_served(broker, api, version) { Ok(()) } else { Err(Fault::UnsupportedVersion { api, version }) }
+fn check_version(broker: &Broker, api: ApiKey, version: i16) -> Result<(), RequestError> {
+    if is_served(broker, api, version) {
+        Ok(())
+    } else {
+        Err(RequestError::UnsupportedVersion { api, version })
+    }
 }
 
 fn find(api: ApiKey, role: ListenerRole) -> Option<&'static Served> {

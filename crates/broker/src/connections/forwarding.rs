@@ -18,7 +18,7 @@ use crate::broker::Broker;
 use crate::connections::dispatch;
 use crate::connections::peer::ListenerRole;
 use crate::connections::peer::Peer;
-use crate::connections::request::{Fault, Outcome, RequestContext, Response};
+use crate::connections::request::{Outcome, RequestContext, RequestError, Response};
 use crate::connections::throttle_time;
 use crate::controller::ActiveController;
 
@@ -31,7 +31,7 @@ struct Forwarded {
 }
 
 /// The answer to a request that only the active controller carries out, once it is there.
-pub(crate) type CarriedOut = Pin<Box<dyn Future<Output = Result<Response, Fault>>>>;
+pub(crate) type CarriedOut = Pin<Box<dyn Future<Output = Result<Response, RequestError>>>>;
 
 /// Has the active controller carry out a request that came over this connection.
 pub(crate) fn forward(
@@ -46,7 +46,7 @@ pub(crate) fn forward(
         let mut response = match forwarded.peer.role {
             ListenerRole::Broker => forwarded.carry_out_anywhere().await,
             ListenerRole::Controller => match forwarded.carry_out_here().await {
-                Err(Fault::NotController) => forwarded.refuse(ErrorCode::NOT_CONTROLLER),
+                Err(RequestError::NotController) => forwarded.refuse(ErrorCode::NOT_CONTROLLER),
                 answered => answered,
             },
         }?;
@@ -61,11 +61,11 @@ pub(crate) fn forward(
 pub(crate) fn forward_request<R: Request>(
     context: &RequestContext<'_>,
     request: &R,
-) -> Result<impl Future<Output = Result<R::Response<'static>, Fault>> + use<R>, Fault> {
+) -> Result<impl Future<Output = Result<R::Response<'static>, RequestError>> + use<R>, RequestError> {
     let (api, version) = (R::KEY, context.version);
     let mut writer = Writer::new();
     frame::encode_request(&mut writer, request, version, 0, Some(context.client_id))
-        .map_err(|error| Fault::Answer { api, error })?;
+        .map_err(|error| RequestError::Answer { api, error })?;
     let bytes = writer.into_bytes();
     let answer = forward(context.broker, context.peer, &bytes[frame::PREFIX_LEN..], context.received_at());
     Ok(async move {
@@ -73,7 +73,7 @@ pub(crate) fn forward_request<R: Request>(
         let mut reader = Reader::new(&response.bytes[frame::PREFIX_LEN..]);
         let decoded = header::decode_response(&mut reader, api, version)
             .and_then(|_| R::Response::decode(&mut reader, version));
-        Ok(decoded.map_err(|error| Fault::Body { api, error })?.into_static())
+        Ok(decoded.map_err(|error| RequestError::Body { api, error })?.into_static())
     })
 }
 
@@ -86,9 +86,9 @@ pub(crate) fn carry_out(
 ) -> CarriedOut {
     let (broker, peer, frame) = (broker.clone(), peer.clone(), frame.to_vec());
     Box::pin(async move {
-        let (api, _) = header::decode_request(&mut Reader::new(&frame)).map_err(Fault::Header)?;
+        let (api, _) = header::decode_request(&mut Reader::new(&frame)).map_err(RequestError::Header)?;
         if !dispatch::is_by_controller(api) {
-            return Err(Fault::NotServed(api));
+            return Err(RequestError::NotServed(api));
         }
         Forwarded { broker, peer, frame, received_at }.carry_out_here().await
     })
@@ -107,7 +107,7 @@ pub(crate) fn is_refused(response: &Response) -> bool {
 
 impl Forwarded {
     /// Asks whichever controller is active, until one answers or the request's time is up.
-    async fn carry_out_anywhere(&self) -> Result<Response, Fault> {
+    async fn carry_out_anywhere(&self) -> Result<Response, RequestError> {
         let patience_ms = self.broker.config().request_timeout_ms.max(1) as u64;
         let deadline = self.received_at + Duration::from_millis(patience_ms);
         let attempt = |controller: ActiveController| async move {
@@ -120,19 +120,19 @@ impl Forwarded {
         answer.unwrap_or_else(|| self.refuse(ErrorCode::REQUEST_TIMED_OUT))
     }
 
-    async fn try_here(&self) -> Result<Option<Response>, Fault> {
+    async fn try_here(&self) -> Result<Option<Response>, RequestError> {
         match self.carry_out_here().await {
             Ok(response) => Ok(Some(response).filter(|response| !is_refused(response))),
-            Err(Fault::NotController) => Ok(None),
+            Err(RequestError::NotController) => Ok(None),
             Err(fault) => Err(fault),
         }
     }
 
-    async fn carry_out_here(&self) -> Result<Response, Fault> {
+    async fn carry_out_here(&self) -> Result<Response, RequestError> {
         match dispatch::run(&self.broker, &self.peer, &self.frame, self.received_at)? {
             Outcome::Respond(response) | Outcome::Last(response) => Ok(response),
-            Outcome::Later(later) | Outcome::Exclusive(later) => later.await,
-            Outcome::Silent => Err(Fault::NotController),
+            Outcome::Later(later) | Outcome::BlocksConnection(later) => later.await,
+            Outcome::Silent => Err(RequestError::NotController),
         }
     }
 
@@ -141,7 +141,7 @@ impl Forwarded {
         &self,
         controller: &ActiveController,
         deadline: Instant,
-    ) -> Result<Option<Response>, Fault> {
+    ) -> Result<Option<Response>, RequestError> {
         let envelope = self.envelope()?;
         let left = deadline.saturating_duration_since(Instant::now());
         let called = self.broker.controllers().call(&controller.host, controller.port, &envelope, left).await;
@@ -157,7 +157,7 @@ impl Forwarded {
             ErrorCode::NOT_CONTROLLER => Ok(None),
             ErrorCode::UNSUPPORTED_VERSION => {
                 let (api, version) = self.api()?;
-                Err(Fault::UnsupportedVersion { api, version })
+                Err(RequestError::UnsupportedVersion { api, version })
             }
             error_code => {
                 tracing::warn!("controller {} refuses an envelope: {error_code}", controller.node_id);
@@ -166,7 +166,7 @@ impl Forwarded {
         }
     }
 
-    fn envelope(&self) -> Result<EnvelopeRequest<'_>, Fault> {
+    fn envelope(&self) -> Result<EnvelopeRequest<'_>, RequestError> {
         let client = match self.peer.address.ip() {
             IpAddr::V4(ip) => ip.octets().to_vec(),
             IpAddr::V6(ip) => ip.octets().to_vec(),
@@ -179,7 +179,7 @@ impl Forwarded {
     }
 
     /// The controller has written header and body as this node would have: what is missing is the length.
-    fn unwrap(&self, response: &[u8]) -> Result<Response, Fault> {
+    fn unwrap(&self, response: &[u8]) -> Result<Response, RequestError> {
         let (api, _) = self.api()?;
         let size = i32::try_from(response.len()).unwrap_or(i32::MAX);
         let bytes = [&size.to_be_bytes(), response].concat();
@@ -192,21 +192,22 @@ impl Forwarded {
         })
     }
 
-    fn refuse(&self, error_code: ErrorCode) -> Result<Response, Fault> {
+    fn refuse(&self, error_code: ErrorCode) -> Result<Response, RequestError> {
         match dispatch::refuse(&self.broker, &self.peer, &self.frame, self.received_at, error_code)? {
             Outcome::Respond(response) => Ok(response),
-            _ => Err(Fault::NotController),
+            _ => Err(RequestError::NotController),
         }
     }
 
-    fn api(&self) -> Result<(ApiKey, i16), Fault> {
-        let (api, header) = header::decode_request(&mut Reader::new(&self.frame)).map_err(Fault::Header)?;
+    fn api(&self) -> Result<(ApiKey, i16), RequestError> {
+        let (api, header) =
+            header::decode_request(&mut Reader::new(&self.frame)).map_err(RequestError::Header)?;
         Ok((api, header.request_api_version))
     }
 }
 
 /// Who asks, as Kafka writes it: its version, then the principal.
-fn principal(peer: &Peer) -> Result<Vec<u8>, Fault> {
+fn principal(peer: &Peer) -> Result<Vec<u8>, RequestError> {
     let client = peer.session.client();
     let principal = DefaultPrincipalData {
         r#type: (&*client.principal.kind).into(),
@@ -215,6 +216,8 @@ fn principal(peer: &Peer) -> Result<Vec<u8>, Fault> {
     };
     let mut writer = Writer::new();
     writer.i16(0);
-    principal.encode(&mut writer, 0).map_err(|error| Fault::Answer { api: ApiKey::Envelope, error })?;
+    principal
+        .encode(&mut writer, 0)
+        .map_err(|error| RequestError::Answer { api: ApiKey::Envelope, error })?;
     Ok(writer.into_bytes())
 }

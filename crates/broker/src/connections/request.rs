@@ -56,7 +56,7 @@ pub(crate) struct Response {
 }
 
 /// The answer to a request that had to wait.
-pub(crate) type LaterResponse = Pin<Box<dyn Future<Output = Result<Response, Fault>>>>;
+pub(crate) type LaterResponse = Pin<Box<dyn Future<Output = Result<Response, RequestError>>>>;
 
 /// What a handler made of a request.
 pub(crate) enum Outcome {
@@ -70,12 +70,12 @@ pub(crate) enum Outcome {
     Later(LaterResponse),
     /// The answer comes when the request is carried out, and later requests of the connection wait until it is: what they ask may depend
     /// on it.
-    Exclusive(LaterResponse),
+    BlocksConnection(LaterResponse),
 }
 
 /// Why a connection is closed instead of a request being answered.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Fault {
+pub(crate) enum RequestError {
     /// The frame is shorter than a request header, or its header cannot be read.
     #[error("cannot decode the request header: {0}")]
     Header(DecodeError),
@@ -130,7 +130,7 @@ pub(crate) enum Fault {
 }
 
 /// A handler's result.
-pub(crate) type HandlerResult = Result<Outcome, Fault>;
+pub(crate) type HandlerResult = Result<Outcome, RequestError>;
 
 impl<'c> RequestContext<'c> {
     pub(crate) fn new(
@@ -167,9 +167,9 @@ impl<'c> RequestContext<'c> {
     }
 
     /// Reads the request's body. Bytes after it are ignored, as Kafka does.
-    pub(crate) fn decode<'a, T: Decode<'a>>(&self, body: &mut Reader<'a>) -> Result<T, Fault> {
+    pub(crate) fn decode<'a, T: Decode<'a>>(&self, body: &mut Reader<'a>) -> Result<T, RequestError> {
         let api = self.responder.api;
-        T::decode(body, self.version).map_err(|error| Fault::Body { api, error })
+        T::decode(body, self.version).map_err(|error| RequestError::Body { api, error })
     }
 
     /// Answers at once.
@@ -185,7 +185,7 @@ impl<'c> RequestContext<'c> {
     /// Answers when `wait` is done; later requests of the connection are handled meanwhile.
     pub(crate) fn respond_later<M: Encode + 'static>(
         &self,
-        wait: impl Future<Output = Result<M, Fault>> + 'static,
+        wait: impl Future<Output = Result<M, RequestError>> + 'static,
     ) -> HandlerResult {
         let responder = self.responder;
         Ok(Outcome::Later(Box::pin(async move { responder.encode(&wait.await?) })))
@@ -194,10 +194,10 @@ impl<'c> RequestContext<'c> {
     /// Answers when `work` is done; later requests of the connection wait for it.
     pub(crate) fn respond_after<M: Encode + 'static>(
         &self,
-        work: impl Future<Output = Result<M, Fault>> + 'static,
+        work: impl Future<Output = Result<M, RequestError>> + 'static,
     ) -> HandlerResult {
         let responder = self.responder;
-        Ok(Outcome::Exclusive(Box::pin(async move { responder.encode(&work.await?) })))
+        Ok(Outcome::BlocksConnection(Box::pin(async move { responder.encode(&work.await?) })))
     }
 
     /// Answers with what the controller decides, once it is committed.
@@ -206,7 +206,9 @@ impl<'c> RequestContext<'c> {
         decide: impl FnOnce(&Controller, &mut Step<'_>) -> Decision<M> + Send + 'static,
     ) -> HandlerResult {
         let controller = self.broker.controller().clone();
-        self.respond_after(async move { controller.decide(decide).await.map_err(|_| Fault::NotController) })
+        self.respond_after(
+            async move { controller.decide(decide).await.map_err(|_| RequestError::NotController) },
+        )
     }
 
     /// The same for a request of another node, which learns from the answer where there is no active controller.
@@ -231,7 +233,7 @@ impl<'c> RequestContext<'c> {
 
 impl Responder {
     /// The whole frame of an answer.
-    pub(crate) fn encode(&self, message: &impl Encode) -> Result<Response, Fault> {
+    pub(crate) fn encode(&self, message: &impl Encode) -> Result<Response, RequestError> {
         self.encode_with_slices(message, Vec::new())
     }
 
@@ -240,11 +242,11 @@ impl Responder {
         &self,
         message: &impl Encode,
         slices: Vec<FileSlice>,
-    ) -> Result<Response, Fault> {
+    ) -> Result<Response, RequestError> {
         let mut writer = Writer::appending_to(Vec::with_capacity(USUAL_ANSWER_BYTES));
         let Self { api, version, correlation_id, received_at } = *self;
         frame::encode_response(&mut writer, api, version, correlation_id, message)
-            .map_err(|error| Fault::Answer { api, error })?;
+            .map_err(|error| RequestError::Answer { api, error })?;
         let error_codes = writer.take_error_codes();
         let (bytes, gaps) = writer.into_parts();
         debug_assert_eq!(gaps.len(), slices.len());

@@ -39,7 +39,7 @@ impl Driver {
         if let Some(records) = self.parts.elections.hold(now_ms, controller) {
             self.append(records, None)?;
         }
-        if self.parts.idleness.is_over(now_ms) {
+        if self.parts.noop_records.is_over(now_ms) {
             self.end_idleness(now_ms)?;
         }
         Ok(())
@@ -52,7 +52,7 @@ impl Driver {
         let own_id = self.parts.quorum.local().key.id;
         let is_alone = self.parts.quorum.current_voters().len() == 1
             && controller.image().cluster.brokers().all(|broker| broker.id == own_id);
-        self.parts.idleness.begin(now_ms);
+        self.parts.noop_records.begin(now_ms);
         if is_alone {
             return Ok(());
         }
@@ -84,7 +84,7 @@ impl Driver {
         let Ok(slot) = self.parts.quorum.append(records.len()) else { return Ok(false) };
         let bytes = encode_metadata_batch(slot.base_offset, slot.epoch, timestamp_ms, &records, version)?;
         self.parts.log.append(&bytes, slot.epoch, timestamp_ms)?;
-        self.parts.idleness.begin(now_ms);
+        self.parts.noop_records.begin(now_ms);
         for (offset, record) in (slot.base_offset..).zip(&records) {
             controller.apply(Appended { offset, timestamp_ms, now_ms }, record)?;
         }
@@ -121,7 +121,7 @@ impl Driver {
         let config = ControllerConfig { quorum_node_ids, ..self.parts.controller_config.clone() };
         self.controller = Some(Controller::new(config, self.parts.rules.clone(), image, now_ms));
         self.parts.elections.begin(now_ms);
-        self.parts.idleness.begin(now_ms);
+        self.parts.noop_records.begin(now_ms);
         self.append(first, None)
     }
 }

@@ -27,7 +27,7 @@ pub(crate) fn connection_ended(broker: &Arc<Broker>, incarnation: Incarnation) {
     let losing = broker.clone();
     broker.environment().spawn(Place::Control, move || async move {
         if lose_contact(&losing, incarnation).await.is_ok() {
-            look_after(&losing, incarnation).await;
+            fence_if_dead(&losing, incarnation).await;
         }
     });
 }
@@ -60,7 +60,7 @@ fn others_alive(image: &MetadataImage, node_id: i32) -> Vec<Incarnation> {
 }
 
 /// Fences the broker if all its ports refuse connections: one of them alone may be meant for networks that this node is not in.
-async fn look_after(broker: &Broker, incarnation: Incarnation) {
+async fn fence_if_dead(broker: &Broker, incarnation: Incarnation) {
     for after_ms in TRIES_AFTER_MS {
         tokio::time::sleep(Duration::from_millis(after_ms)).await;
         let addresses = addresses_of(&broker.image(), incarnation);

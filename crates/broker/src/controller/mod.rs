@@ -16,10 +16,10 @@ mod download;
 mod driver;
 mod feature_update;
 mod fetched;
-mod idleness;
 mod joining;
 mod known_commits;
 mod metadata_log;
+mod noop_records;
 mod outbound;
 mod outputs;
 mod periodic_elections;
@@ -32,11 +32,11 @@ pub(crate) use channel::NodeRequest;
 pub(crate) use decision::{ControllerHandle, Requests, Unavailable};
 pub use driver::DriverError;
 pub(crate) use driver::{Driver, DriverParts, Publisher};
-pub(crate) use idleness::Idleness;
 pub use metadata_log::MetadataLogError;
 pub(crate) use metadata_log::{
     KAFKA_BOOTSTRAP_FILE, MetadataLog, SnapshotFile, format, make_private, metadata_name,
 };
+pub(crate) use noop_records::NoopRecords;
 pub(crate) use outbound::{OutboundConfig, bootstrap_ids};
 pub(crate) use periodic_elections::PeriodicElections;
 pub(crate) use replica_request::{ReplicaRequest, Told};

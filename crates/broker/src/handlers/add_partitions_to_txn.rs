@@ -13,7 +13,7 @@ use klamm_protocol::{ErrorCode, Reader};
 use klamm_security::acl::Operation;
 
 use super::transaction_reply::{self, known_error};
-use crate::connections::request::{Fault, HandlerResult, RequestContext};
+use crate::connections::request::{HandlerResult, RequestContext, RequestError};
 use crate::coordinators::internal_topics::is_internal;
 use crate::coordinators::transactions::membership::{add_here, retry_deadline};
 use crate::coordinators::transactions::{Reply, error_of, markers};
@@ -59,7 +59,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             let errors = match answer {
                 Answer::Known(errors) => errors,
                 Answer::Awaited(reply) => {
-                    let mut error = error_of(markers::wait(reply).await.ok_or(Fault::Stopping)?);
+                    let mut error = error_of(markers::wait(reply).await.ok_or(RequestError::Stopping)?);
                     if error == ErrorCode::CONCURRENT_TRANSACTIONS {
                         let (producer, added) = (producer(&transaction), partitions(&transaction));
                         error = add_here(&broker, &producer, added, client_version(version), deadline).await;

@@ -15,7 +15,7 @@ use klamm_quorum::{VoterChangeError, VoterNode};
 use tokio::time::{Instant, timeout_at};
 
 use crate::broker::Broker;
-use crate::connections::request::{Fault, HandlerResult, RequestContext};
+use crate::connections::request::{HandlerResult, RequestContext, RequestError};
 use crate::controller::ReplicaRequest;
 
 type Response = AddRaftVoterResponse<'static>;
@@ -42,12 +42,12 @@ pub(crate) fn refuse(context: &RequestContext<'_>, _: Reader<'_>, error_code: Er
     context.respond(&Response { error_code, ..Default::default() })
 }
 
-async fn add(broker: &Arc<Broker>, addition: AddVoter) -> Result<Response, Fault> {
+async fn add(broker: &Arc<Broker>, addition: AddVoter) -> Result<Response, RequestError> {
     let patience_ms = broker.config().controller_quorum_request_timeout_ms.max(1) as u64;
     let deadline = Instant::now() + Duration::from_millis(patience_ms);
     let id = addition.key.id;
     let asked = broker.controller().ask_replica(|reply| ReplicaRequest::CheckAddition(id, reply)).await;
-    if let Err(error) = asked.map_err(|_| Fault::NotController)?.answer {
+    if let Err(error) = asked.map_err(|_| RequestError::NotController)?.answer {
         return answer(&error);
     }
     let voter = match described(broker, &addition, deadline).await {
@@ -58,7 +58,7 @@ async fn add(broker: &Arc<Broker>, addition: AddVoter) -> Result<Response, Fault
     let adding = broker.controller().ask_replica(|reply| ReplicaRequest::AddVoter(voter, waits, reply));
     match timeout_at(deadline, adding).await {
         Err(_) => Ok(late("the change of the voters was not committed in time".to_owned())),
-        Ok(added) => match added.map_err(|_| Fault::NotController)?.answer {
+        Ok(added) => match added.map_err(|_| RequestError::NotController)?.answer {
             Ok(()) => Ok(Response::default()),
             Err(error) => answer(&error),
         },
@@ -89,9 +89,9 @@ fn kraft_versions(response: &ApiVersionsResponse<'_>) -> (i16, i16) {
     found.map_or((0, 0), |feature| (feature.min_version, feature.max_version))
 }
 
-fn answer(error: &VoterChangeError) -> Result<Response, Fault> {
+fn answer(error: &VoterChangeError) -> Result<Response, RequestError> {
     match error {
-        VoterChangeError::NotLeader => Err(Fault::NotController),
+        VoterChangeError::NotLeader => Err(RequestError::NotController),
         error => Ok(Response {
             error_code: error.error_code(),
             error_message: Some(error.to_string().into()),

@@ -11,7 +11,7 @@ use klamm_protocol::messages::alter_replica_log_dirs_response::{
 use klamm_protocol::{ErrorCode, Reader};
 
 use crate::broker::Broker;
-use crate::connections::request::{Fault, HandlerResult, RequestContext};
+use crate::connections::request::{HandlerResult, RequestContext, RequestError};
 use crate::replicas::replica_move;
 
 /// A replica, and the directory it is to go to.
@@ -31,7 +31,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     context.respond_after(async move {
         let starting = broker.clone();
         let started = broker.environment().blocking(move || start_all(&starting, moves)).await;
-        Ok(answer(started.map_err(|_| Fault::Stopping)?))
+        Ok(answer(started.map_err(|_| RequestError::Stopping)?))
     })
 }
 

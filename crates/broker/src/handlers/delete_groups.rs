@@ -10,7 +10,7 @@ use klamm_protocol::{ErrorCode, Reader};
 use klamm_security::acl::Operation;
 
 use crate::broker::Broker;
-use crate::connections::request::{Fault, HandlerResult, RequestContext};
+use crate::connections::request::{HandlerResult, RequestContext, RequestError};
 use crate::coordinators::groups::Reply;
 use crate::handlers::group_reply;
 use crate::security::authorization::Resource;
@@ -50,7 +50,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
 }
 
 /// Deletes what share coordinators have of a group.
-async fn end_states(broker: &Arc<Broker>, ended: Reply) -> Result<Result<(), ErrorCode>, Fault> {
+async fn end_states(broker: &Arc<Broker>, ended: Reply) -> Result<Result<(), ErrorCode>, RequestError> {
     let GroupResponse::EndedShareGroup(ended) = group_reply::wait(ended).await? else { return Ok(Ok(())) };
     let end = match ended {
         Ok(end) => end,

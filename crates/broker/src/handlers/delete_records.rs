@@ -36,7 +36,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     context.respond_after(async move {
         let begun = environment.blocking(move || topics.into_iter().map(begin).collect::<Vec<_>>()).await;
         let mut topics = Vec::new();
-        for (name, begun) in begun.map_err(|_| crate::connections::request::Fault::Stopping)? {
+        for (name, begun) in begun.map_err(|_| crate::connections::request::RequestError::Stopping)? {
             let mut partitions = Vec::with_capacity(begun.len());
             for (partition_index, begun) in begun {
                 partitions.push(finish(partition_index, begun, deadline).await);

@@ -9,7 +9,7 @@ use klamm_protocol::messages::describe_log_dirs_response::{
 };
 use klamm_protocol::{ErrorCode, Reader};
 
-use crate::connections::request::{Fault, HandlerResult, RequestContext};
+use crate::connections::request::{HandlerResult, RequestContext, RequestError};
 
 /// The partitions asked for; none stands for all.
 type Wanted = Option<BTreeSet<(String, i32)>>;
@@ -25,7 +25,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let dirs = context.broker.log_dirs().clone();
     let described = context.broker.environment().clone();
     context.respond_later(async move {
-        let directories = described.blocking(move || dirs.describe()).await.map_err(|_| Fault::Stopping)?;
+        let directories =
+            described.blocking(move || dirs.describe()).await.map_err(|_| RequestError::Stopping)?;
         let results = directories.into_iter().map(|directory| result(directory, &wanted)).collect();
         Ok(DescribeLogDirsResponse { results, ..DescribeLogDirsResponse::default() })
     })

@@ -8,7 +8,7 @@ use klamm_protocol::messages::describe_quorum_response::{
 use klamm_protocol::{ErrorCode, Reader, Uuid};
 use klamm_quorum::{QuorumDescription, ReplicaDescription};
 
-use crate::connections::request::{Fault, HandlerResult, RequestContext};
+use crate::connections::request::{HandlerResult, RequestContext, RequestError};
 
 const METADATA_TOPIC: &str = "__cluster_metadata";
 /// From this version on answers tell directories and endpoints.
@@ -31,7 +31,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     }
     let (broker, version) = (context.broker.clone(), context.version);
     context.respond_later(async move {
-        let described = broker.controller().describe_quorum().await.map_err(|_| Fault::Stopping)?;
+        let described = broker.controller().describe_quorum().await.map_err(|_| RequestError::Stopping)?;
         Ok(match described {
             Some(quorum) => answer(&quorum, &broker.image(), version),
             None => {

@@ -5,7 +5,7 @@ use klamm_protocol::messages::{EndQuorumEpochRequest, EndQuorumEpochResponse};
 use klamm_quorum::message::EndEpochRequest;
 use klamm_quorum::wire::check_cluster_id;
 
-use crate::connections::request::{Fault, HandlerResult, RequestContext};
+use crate::connections::request::{HandlerResult, RequestContext, RequestError};
 use crate::controller::ReplicaRequest;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
@@ -21,7 +21,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let (controller, listener) = (context.broker.controller().clone(), context.peer.listener.clone());
     context.respond_later(async move {
         let asked = controller.ask_replica(|reply| ReplicaRequest::EndEpoch(end, reply)).await;
-        let told = asked.map_err(|_| Fault::Stopping)?;
+        let told = asked.map_err(|_| RequestError::Stopping)?;
         Ok(told.answer.to_end_response(told.leader.on(&listener).as_ref()))
     })
 }

@@ -6,7 +6,7 @@ use klamm_protocol::messages::{EndTxnRequest, EndTxnResponse};
 use klamm_protocol::{ErrorCode, Reader};
 
 use super::transaction_reply::known_error;
-use crate::connections::request::{Fault, HandlerResult, RequestContext};
+use crate::connections::request::{HandlerResult, RequestContext, RequestError};
 use crate::coordinators::driver::moment;
 use crate::coordinators::transactions::{error_of, markers};
 
@@ -38,7 +38,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         let reply = broker.transactions().call(now, partition, |shard, context| {
             shard.end_transaction(context, &producer, request.committed, client_version, unused)
         });
-        Ok(answer(markers::wait(reply).await.ok_or(Fault::Stopping)?, version))
+        Ok(answer(markers::wait(reply).await.ok_or(RequestError::Stopping)?, version))
     })
 }
 

@@ -12,7 +12,7 @@ use klamm_security::Principal;
 
 use crate::connections::forwarding;
 use crate::connections::peer::Peer;
-use crate::connections::request::{Fault, HandlerResult, RequestContext};
+use crate::connections::request::{HandlerResult, RequestContext, RequestError};
 use crate::security::authentication::Session;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
@@ -66,16 +66,16 @@ fn client_ip(bytes: &[u8]) -> Option<IpAddr> {
 }
 
 /// What is wrong with a request that could not be carried out at all.
-fn error_code(fault: &Fault) -> ErrorCode {
+fn error_code(fault: &RequestError) -> ErrorCode {
     match fault {
-        Fault::Header(_) | Fault::UnsupportedVersion { .. } | Fault::Body { .. } => {
+        RequestError::Header(_) | RequestError::UnsupportedVersion { .. } | RequestError::Body { .. } => {
             ErrorCode::UNSUPPORTED_VERSION
         }
-        Fault::NotServed(_) | Fault::NotAllowed(_) => ErrorCode::INVALID_REQUEST,
-        Fault::NotAuthenticated(_) | Fault::SessionExpired | Fault::LoginFailed(_) => {
+        RequestError::NotServed(_) | RequestError::NotAllowed(_) => ErrorCode::INVALID_REQUEST,
+        RequestError::NotAuthenticated(_) | RequestError::SessionExpired | RequestError::LoginFailed(_) => {
             ErrorCode::ILLEGAL_SASL_STATE
         }
-        Fault::NotController | Fault::Stopping => ErrorCode::NOT_CONTROLLER,
-        Fault::Answer { .. } | Fault::Unacknowledged(_) => ErrorCode::UNKNOWN_SERVER_ERROR,
+        RequestError::NotController | RequestError::Stopping => ErrorCode::NOT_CONTROLLER,
+        RequestError::Answer { .. } | RequestError::Unacknowledged(_) => ErrorCode::UNKNOWN_SERVER_ERROR,
     }
 }

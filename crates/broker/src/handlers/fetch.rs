@@ -25,7 +25,9 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::broker::Broker;
 use crate::connections::peer::Peer;
-use crate::connections::request::{Fault, HandlerResult, Outcome, RequestContext, Responder, Response};
+use crate::connections::request::{
+    HandlerResult, Outcome, RequestContext, RequestError, Responder, Response,
+};
 use crate::handlers::leader_endpoints::leader_endpoints;
 use crate::replicas::partition::{FetchedPartition, Isolation, Partition, Reader, Waiting};
 use crate::replicas::replication::Nearby;
@@ -209,12 +211,12 @@ struct Fetched {
 }
 
 /// Has slices read into the page cache on a helper thread: one who reads last year's data must not hold up the others of the thread.
-pub(super) async fn warm(broker: &Broker, cold: Vec<FileSlice>) -> Result<(), Fault> {
+pub(super) async fn warm(broker: &Broker, cold: Vec<FileSlice>) -> Result<(), RequestError> {
     if cold.is_empty() {
         return Ok(());
     }
     let warmed = broker.environment().blocking(move || cold.iter().try_for_each(FileSlice::warm)).await;
-    if let Err(error) = warmed.map_err(|_| Fault::Stopping)? {
+    if let Err(error) = warmed.map_err(|_| RequestError::Stopping)? {
         // The connection meets the same error when it sends, and ends.
         tracing::error!("a log cannot be read: {error}");
     }
@@ -237,7 +239,7 @@ impl Fetch {
     }
 
     /// Answers once what is cold is in memory.
-    async fn read_cold(self, cold: Vec<FileSlice>) -> Result<Response, Fault> {
+    async fn read_cold(self, cold: Vec<FileSlice>) -> Result<Response, RequestError> {
         warm(&self.broker, cold).await?;
         let fetched = self.read(Pass::First);
         if self.is_complete(&fetched) { self.answer(fetched) } else { self.wait().await }
@@ -352,7 +354,7 @@ impl Fetch {
     }
 
     /// Waits for enough bytes, for an error, or for the request's time to pass.
-    async fn wait(self) -> Result<Response, Fault> {
+    async fn wait(self) -> Result<Response, RequestError> {
         let woken = Arc::new(Notify::new());
         loop {
             let places = self.register(&woken);
@@ -377,7 +379,7 @@ impl Fetch {
     }
 
     /// The frame: of a session only what is new, of anything else all.
-    fn answer(&self, fetched: Fetched) -> Result<Response, Fault> {
+    fn answer(&self, fetched: Fetched) -> Result<Response, RequestError> {
         let bytes = fetched.bytes;
         let notes: Vec<PartitionAnswer> = fetched.partitions.iter().map(FetchedPartition::note).collect();
         let is_sent = self.broker.fetch_sessions().finish(&self.plan, &notes);

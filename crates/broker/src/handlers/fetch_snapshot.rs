@@ -16,7 +16,9 @@ use klamm_quorum::wire::{SnapshotPiece, SnapshotRequest, check_cluster_id};
 
 use super::fetch::warm;
 use crate::broker::Broker;
-use crate::connections::request::{Fault, HandlerResult, Outcome, RequestContext, Responder, Response};
+use crate::connections::request::{
+    HandlerResult, Outcome, RequestContext, RequestError, Responder, Response,
+};
 use crate::controller::{MetadataLog, ReplicaRequest, SnapshotFile, Told};
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
@@ -42,13 +44,13 @@ async fn run(
     responder: Responder,
     listener: Arc<str>,
     wanted: SnapshotRequest,
-) -> Result<Response, Fault> {
+) -> Result<Response, RequestError> {
     let asked = broker.controller().ask_replica(|reply| ReplicaRequest::FetchSnapshot(wanted, reply)).await;
-    let Told { answer: info, leader, log } = asked.map_err(|_| Fault::Stopping)?;
+    let Told { answer: info, leader, log } = asked.map_err(|_| RequestError::Stopping)?;
     let found = match info.error {
         ErrorCode::NONE => {
             let opened = broker.environment().blocking(move || find(&log, &wanted)).await;
-            opened.map_err(|_| Fault::Stopping)?
+            opened.map_err(|_| RequestError::Stopping)?
         }
         error => Err(error),
     };

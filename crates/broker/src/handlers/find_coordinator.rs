@@ -48,7 +48,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             responder.encode(&answer(&broker, &peer, responder.version, &request, None))
         })));
     };
-    Ok(Outcome::Exclusive(Box::pin(async move {
+    Ok(Outcome::BlocksConnection(Box::pin(async move {
         let failures = broker.create_topics_automatically(vec![missing.to_owned()]).await;
         let reason = failures.first().map(|(name, reason)| format!("{name} was not created: {reason}"));
         responder.encode(&answer(&broker, &peer, responder.version, &request, reason))

@@ -3,7 +3,9 @@
 use klamm_coordinator::{RequestContext as ShardContext, Response as GroupResponse, Shard, Step};
 
 use crate::broker::Broker;
-use crate::connections::request::{Fault, HandlerResult, Outcome, RequestContext, Responder, Response};
+use crate::connections::request::{
+    HandlerResult, Outcome, RequestContext, RequestError, Responder, Response,
+};
 use crate::coordinators::driver::moment;
 use crate::coordinators::groups::{Caller, Reply};
 
@@ -62,21 +64,21 @@ pub(crate) fn respond(context: &RequestContext<'_>, reply: Reply) -> HandlerResu
     match reply {
         Reply::Now(response) => Ok(Outcome::Respond(encode(&responder, &response)?)),
         Reply::Later(receiver) => Ok(Outcome::Later(Box::pin(async move {
-            let response = receiver.await.map_err(|_| Fault::Stopping)?;
+            let response = receiver.await.map_err(|_| RequestError::Stopping)?;
             encode(&responder, &response)
         }))),
     }
 }
 
 /// The reply, once it is there.
-pub(crate) async fn wait(reply: Reply) -> Result<GroupResponse, Fault> {
+pub(crate) async fn wait(reply: Reply) -> Result<GroupResponse, RequestError> {
     match reply {
         Reply::Now(response) => Ok(response),
-        Reply::Later(receiver) => receiver.await.map_err(|_| Fault::Stopping),
+        Reply::Later(receiver) => receiver.await.map_err(|_| RequestError::Stopping),
     }
 }
 
-fn encode(responder: &Responder, response: &GroupResponse) -> Result<Response, Fault> {
+fn encode(responder: &Responder, response: &GroupResponse) -> Result<Response, RequestError> {
     match response {
         GroupResponse::JoinGroup(response) => responder.encode(response),
         GroupResponse::SyncGroup(response) => responder.encode(response),

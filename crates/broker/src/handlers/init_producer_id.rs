@@ -9,7 +9,7 @@ use klamm_protocol::{ErrorCode, Reader};
 
 use super::transaction_reply::known_error;
 use crate::broker::Broker;
-use crate::connections::request::{Fault, HandlerResult, RequestContext};
+use crate::connections::request::{HandlerResult, RequestContext, RequestError};
 use crate::coordinators::driver::moment;
 use crate::coordinators::transactions::markers;
 
@@ -41,7 +41,7 @@ async fn transactional(
     broker: &Arc<Broker>,
     request: &InitProducerIdRequest<'_>,
     version: i16,
-) -> Result<InitProducerIdResponse, Fault> {
+) -> Result<InitProducerIdResponse, RequestError> {
     let transactional_id = request.transactional_id.as_deref().unwrap_or_default();
     let partition = broker.transaction_partition(transactional_id);
     let transactions = broker.transactions();
@@ -62,7 +62,7 @@ async fn transactional(
     };
     let now = moment(broker.environment());
     let reply = transactions.call(now, partition, |shard, context| shard.init_producer_id(context, &init));
-    match markers::wait(reply).await.ok_or(Fault::Stopping)? {
+    match markers::wait(reply).await.ok_or(RequestError::Stopping)? {
         TransactionResponse::Producer(Ok((producer_id, epoch))) => Ok(granted(producer_id, epoch)),
         other => {
             let error = crate::coordinators::transactions::error_of(other);

@@ -48,7 +48,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             responder.encode(&answer(&broker, &peer, responder.version, &request))
         })));
     }
-    Ok(Outcome::Exclusive(Box::pin(async move {
+    Ok(Outcome::BlocksConnection(Box::pin(async move {
         broker.create_topics_automatically(missing).await;
         responder.encode(&answer(&broker, &peer, responder.version, &request))
     })))

@@ -15,7 +15,9 @@ use tokio::time::{Instant, timeout_at};
 
 use super::fetch::warm;
 use crate::broker::Broker;
-use crate::connections::request::{Fault, HandlerResult, Outcome, RequestContext, Responder, Response};
+use crate::connections::request::{
+    HandlerResult, Outcome, RequestContext, RequestError, Responder, Response,
+};
 use crate::controller::{MetadataLog, ReplicaRequest, ReplicaStatus, Told};
 use crate::replicas::partition::LogFile;
 
@@ -57,13 +59,13 @@ struct MetadataFetch {
 }
 
 impl MetadataFetch {
-    async fn run(self) -> Result<Response, Fault> {
+    async fn run(self) -> Result<Response, RequestError> {
         let mut status = self.broker.controller().replica_status();
         loop {
             let fetch = self.fetch.clone();
             let asked =
                 self.broker.controller().ask_replica(|reply| ReplicaRequest::Fetch(fetch, reply)).await;
-            let told = asked.map_err(|_| Fault::Stopping)?;
+            let told = asked.map_err(|_| RequestError::Stopping)?;
             if self.is_complete(&told.answer) || Instant::now() >= self.deadline {
                 return self.respond(told).await;
             }
@@ -90,7 +92,7 @@ impl MetadataFetch {
             || !status.is_leader()
     }
 
-    async fn respond(self, told: Told<FetchReply>) -> Result<Response, Fault> {
+    async fn respond(self, told: Told<FetchReply>) -> Result<Response, RequestError> {
         let Told { answer: reply, leader, log } = told;
         let mut response = reply.to_wire(log.log().log_start_offset(), leader.on(&self.listener).as_ref());
         let mut slices = Vec::new();

@@ -20,7 +20,7 @@ use klamm_security::acl::Operation;
 use tokio::time::Instant;
 
 use super::produce_in_transaction::{self, Verified};
-use crate::connections::request::{Fault, HandlerResult, Outcome, RequestContext};
+use crate::connections::request::{HandlerResult, Outcome, RequestContext, RequestError};
 use crate::coordinators::internal_topics;
 use crate::handlers::leader_endpoints::leader_endpoints;
 use crate::replicas::partition::{
@@ -52,7 +52,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     if request.acks == 0 {
         return match first_error {
             None => Ok(Outcome::Silent),
-            Some(error) => Err(Fault::Unacknowledged(error)),
+            Some(error) => Err(RequestError::Unacknowledged(error)),
         };
     }
     if waits.is_empty() {

@@ -12,7 +12,7 @@ use klamm_protocol::messages::produce_request::ProduceRequest;
 use klamm_records::BatchHeader;
 
 use super::produce::{self, Produced, Refusal};
-use crate::connections::request::{Fault, HandlerResult, Outcome, RequestContext};
+use crate::connections::request::{HandlerResult, Outcome, RequestContext, RequestError};
 use crate::coordinators::transactions::membership::Membership;
 use crate::replicas::partition::TransactionRules;
 
@@ -101,7 +101,7 @@ pub(super) fn handle(
 ) -> HandlerResult {
     let (broker, peer, responder) = (context.broker.clone(), context.peer.clone(), context.responder());
     let (client_id, request) = (context.client_id.to_owned(), request.into_static());
-    Ok(Outcome::Exclusive(Box::pin(async move {
+    Ok(Outcome::BlocksConnection(Box::pin(async move {
         let verified = ask(&broker, &request, responder.version, checks).await;
         let now_ms = broker.environment().clock.now_ms();
         let context = RequestContext::resume(&broker, &peer, &client_id, responder, now_ms);
@@ -109,7 +109,7 @@ pub(super) fn handle(
             produce::append(&context, &request, Ok(()), &verified);
         if request.acks == 0 {
             let error = first_error.unwrap_or_else(|| "transactions need acks=all".to_owned());
-            return Err(Fault::Unacknowledged(error));
+            return Err(RequestError::Unacknowledged(error));
         }
         responder.encode(&produce::finish(response, waits, produce::deadline(&request)).await)
     })))

@@ -7,7 +7,7 @@ use klamm_protocol::{ErrorCode, Reader};
 use klamm_quorum::VoterChangeError;
 use klamm_quorum::wire::{check_cluster_id, voter_to_remove};
 
-use crate::connections::request::{Fault, HandlerResult, RequestContext};
+use crate::connections::request::{HandlerResult, RequestContext, RequestError};
 use crate::controller::ReplicaRequest;
 
 type Response = RemoveRaftVoterResponse<'static>;
@@ -28,9 +28,9 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             Err(_) => {
                 Ok(refused(ErrorCode::REQUEST_TIMED_OUT, "the change was not committed in time".into()))
             }
-            Ok(removed) => match removed.map_err(|_| Fault::NotController)?.answer {
+            Ok(removed) => match removed.map_err(|_| RequestError::NotController)?.answer {
                 Ok(()) => Ok(Response::default()),
-                Err(VoterChangeError::NotLeader) => Err(Fault::NotController),
+                Err(VoterChangeError::NotLeader) => Err(RequestError::NotController),
                 Err(error) => Ok(refused(error.error_code(), error.to_string())),
             },
         }

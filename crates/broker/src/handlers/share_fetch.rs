@@ -21,7 +21,9 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
 use crate::broker::Broker;
-use crate::connections::request::{Fault, HandlerResult, Outcome, RequestContext, Responder, Response};
+use crate::connections::request::{
+    HandlerResult, Outcome, RequestContext, RequestError, Responder, Response,
+};
 use crate::handlers::fetch::warm;
 use crate::handlers::leader_endpoints::leader_endpoints;
 use crate::handlers::share_acknowledgements::{Acknowledged, Acknowledgements, check_member, leader_hint};
@@ -137,7 +139,7 @@ impl ShareFetch {
         })
     }
 
-    async fn run(self) -> Result<Response, Fault> {
+    async fn run(self) -> Result<Response, RequestError> {
         let is_empty = self.partitions.is_empty() || self.records_max <= 0 || self.max_bytes == 0;
         let taken = if is_empty { Vec::new() } else { self.fetch().await? };
         let acknowledged = self.acknowledgements.outcomes().await;
@@ -150,7 +152,7 @@ impl ShareFetch {
     }
 
     /// Waits for enough records, for an error, or for the request's time to pass.
-    async fn fetch(&self) -> Result<Vec<(SessionPartition, Taken)>, Fault> {
+    async fn fetch(&self) -> Result<Vec<(SessionPartition, Taken)>, RequestError> {
         let woken = Arc::new(Notify::new());
         loop {
             let shared: Vec<_> = self.partitions.iter().map(|at| (*at, self.find(*at))).collect();
@@ -220,7 +222,7 @@ impl ShareFetch {
         &self,
         mut taken: Vec<(SessionPartition, Taken)>,
         mut acknowledged: Acknowledged,
-    ) -> Result<Response, Fault> {
+    ) -> Result<Response, RequestError> {
         let (mut slices, mut leaders) = (Vec::new(), BTreeSet::new());
         let mut responses: Vec<ShareFetchableTopicResponse<'static>> = Vec::new();
         // The answer lists partitions by topic, and the slices have to be in the same order.

@@ -7,7 +7,7 @@ use klamm_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatRe
 use klamm_protocol::{ErrorCode, Reader};
 use tokio::sync::oneshot;
 
-use crate::connections::request::{Fault, HandlerResult, RequestContext};
+use crate::connections::request::{HandlerResult, RequestContext, RequestError};
 use crate::coordinators::group_protocols::GroupProtocol;
 use crate::environment::Place;
 use crate::handlers::group_reply;
@@ -37,5 +37,5 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             }
         }
     });
-    context.respond_later(async move { answered.await.map_err(|_| Fault::Stopping) })
+    context.respond_later(async move { answered.await.map_err(|_| RequestError::Stopping) })
 }

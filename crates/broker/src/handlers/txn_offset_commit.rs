@@ -67,7 +67,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let (broker, responder, client_id) =
         (context.broker.clone(), context.responder(), context.client_id.to_owned());
     let client_host = format!("/{}", context.peer.address.ip());
-    Ok(Outcome::Exclusive(Box::pin(async move {
+    Ok(Outcome::BlocksConnection(Box::pin(async move {
         let version = responder.version;
         let partition = broker.group_partition(&request.group_id);
         let response = match verify(&broker, &request, partition, version).await {

@@ -3,14 +3,14 @@
 use klamm_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 use klamm_protocol::{ErrorCode, Reader};
 
-use crate::connections::request::{Fault, HandlerResult, RequestContext};
+use crate::connections::request::{HandlerResult, RequestContext, RequestError};
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: UpdateFeaturesRequest<'_> = context.decode(&mut body)?;
     let request = request.into_static();
     let controller = context.broker.controller().clone();
     context.respond_after(async move {
-        controller.update_features(request).await.map_err(|_| Fault::NotController)
+        controller.update_features(request).await.map_err(|_| RequestError::NotController)
     })
 }
 

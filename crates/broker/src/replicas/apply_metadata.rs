@@ -101,7 +101,7 @@ impl MetadataPublisher {
             }
         }
         self.remove_files(deleted).await;
-        directory_assignments::tell(&self.broker, &image, &delta.changed_partitions);
+        directory_assignments::report(&self.broker, &image, &delta.changed_partitions);
     }
 
     /// Rebuilds the settings that a change touches: the broker's with all topics', or single topics'.
@@ -350,7 +350,7 @@ pub(crate) fn set_strays_aside(broker: &Broker) {
             broker.note_storage_error(&error);
         }
     }
-    dirs.set_namesakes_aside(|_| true, broker.environment().clock.now_ms());
+    dirs.rename_namesakes_to_stray(|_| true, broker.environment().clock.now_ms());
 }
 
 /// Opens or creates each; what fails is logged and left out, so that requests for it are refused.

@@ -29,9 +29,9 @@ const TELL_AGAIN_AFTER: Duration = Duration::from_millis(500);
 
 /// Replicas whose directories the controller may not know. None while nobody tells it.
 #[derive(Default)]
-pub(crate) struct UntoldReplicas(Mutex<Option<BTreeSet<TopicIdPartition>>>);
+pub(crate) struct DirectoryAssignments(Mutex<Option<BTreeSet<TopicIdPartition>>>);
 
-impl UntoldReplicas {
+impl DirectoryAssignments {
     /// True when nobody is telling the controller, and the caller must begin.
     fn add(&self, replicas: BTreeSet<TopicIdPartition>) -> bool {
         if replicas.is_empty() {
@@ -56,7 +56,7 @@ impl UntoldReplicas {
 
 /// Tells the controller where these replicas are, as far as the metadata has them elsewhere. That may be because the choice was left to
 /// this broker, or because they were moved.
-pub(crate) fn tell<'r>(
+pub(crate) fn report<'r>(
     broker: &Arc<Broker>,
     image: &MetadataImage,
     replicas: impl IntoIterator<Item = &'r TopicIdPartition>,
@@ -64,7 +64,7 @@ pub(crate) fn tell<'r>(
     let is_elsewhere =
         |id: &TopicIdPartition| untold_directory(image, broker.log_dirs(), broker.node_id(), *id).is_some();
     let untold = replicas.into_iter().copied().filter(is_elsewhere).collect();
-    if !broker.untold_replicas.add(untold) {
+    if !broker.directory_assignments.add(untold) {
         return;
     }
     let broker = broker.clone();
@@ -80,12 +80,12 @@ pub(crate) fn tell<'r>(
 
 /// Until the controller has heard of all: a replica whose directory it takes for lost is never elected.
 async fn tell_all(broker: &Broker) {
-    while let Some(replicas) = broker.untold_replicas.take() {
+    while let Some(replicas) = broker.directory_assignments.take() {
         let (image, dirs, broker_id) = (broker.image(), broker.log_dirs(), broker.node_id());
         let directory = |id: &TopicIdPartition| Some((*id, untold_directory(&image, dirs, broker_id, *id)?));
         let directories = by_directory(replicas.iter().filter_map(directory));
         if !directories.is_empty() && !is_told(broker, directories).await {
-            broker.untold_replicas.add(replicas);
+            broker.directory_assignments.add(replicas);
             tokio::time::sleep(TELL_AGAIN_AFTER).await;
         }
     }
@@ -208,7 +208,7 @@ mod tests {
 
     #[test]
     fn one_teller_takes_all_that_wait_and_what_comes_meanwhile() {
-        let untold = UntoldReplicas::default();
+        let untold = DirectoryAssignments::default();
         let replicas = |partitions: &[i32]| -> BTreeSet<_> {
             partitions.iter().map(|&partition| TopicIdPartition { partition, ..ID }).collect()
         };

@@ -14,74 +14,79 @@ use crate::replicas::partition::Partition;
 /// How often files whose deletion is due are looked for, and segments that are due for a flush by time.
 const SWEEP_MS: i64 = 1000;
 
-/// A chore: how long to wait for the next one, and what it does.
-struct Chore {
+/// A task: how long to wait for the next one, and what it does.
+struct PeriodicTask {
     name: &'static str,
     interval_ms: fn(&Broker) -> i64,
     first_delay_ms: fn(&Broker) -> i64,
-    work: fn(&Premises),
+    work: fn(&MaintenanceContext),
 }
 
 /// What is looked after.
 #[derive(Clone)]
-struct Premises {
+struct MaintenanceContext {
     broker: Arc<Broker>,
     /// Where the metadata log has a directory of its own.
     metadata_dirs: Option<Arc<LogDirs>>,
 }
 
-const CHORES: &[Chore] = &[
-    Chore {
+const TASKS: &[PeriodicTask] = &[
+    PeriodicTask {
         name: "retention",
         interval_ms: |broker| broker.config().log_retention_check_interval_ms,
         first_delay_ms: |broker| broker.config().log_initial_task_delay_ms,
         work: delete_old_segments,
     },
-    Chore {
+    PeriodicTask {
         name: "compaction",
         interval_ms: |broker| broker.config().log_cleaner_backoff_ms,
         first_delay_ms: |broker| broker.config().log_cleaner_backoff_ms,
         work: compact,
     },
-    Chore {
+    PeriodicTask {
         name: "checkpoint of recovery points and log starts",
         interval_ms: checkpoint_interval_ms,
         first_delay_ms: |broker| broker.config().log_initial_task_delay_ms,
         work: checkpoint_offsets,
     },
-    Chore {
+    PeriodicTask {
         name: "high watermark checkpoint",
         interval_ms: |broker| broker.config().replica_high_watermark_checkpoint_interval_ms,
         first_delay_ms: |broker| broker.config().replica_high_watermark_checkpoint_interval_ms,
         work: checkpoint_high_watermarks,
     },
-    Chore {
+    PeriodicTask {
         name: "producer expiration",
         interval_ms: |broker| i64::from(broker.config().producer_id_expiration_check_interval_ms),
         first_delay_ms: |broker| i64::from(broker.config().producer_id_expiration_check_interval_ms),
         work: forget_producers,
     },
-    Chore { name: "sweep", interval_ms: |_| SWEEP_MS, first_delay_ms: |_| SWEEP_MS, work: sweep },
+    PeriodicTask {
+        name: "sweep",
+        interval_ms: |_| SWEEP_MS,
+        first_delay_ms: |_| SWEEP_MS,
+        work: delete_files,
+    },
 ];
 
-/// Starts all chores.
+/// Starts all tasks.
 pub(crate) fn start(broker: &Arc<Broker>, metadata_dirs: Option<Arc<LogDirs>>) {
-    for chore in CHORES {
-        let premises = Premises { broker: broker.clone(), metadata_dirs: metadata_dirs.clone() };
-        broker.environment().spawn(Place::Control, move || run(premises, chore));
+    for task in TASKS {
+        let context = MaintenanceContext { broker: broker.clone(), metadata_dirs: metadata_dirs.clone() };
+        broker.environment().spawn(Place::Control, move || run(context, task));
     }
 }
 
-async fn run(premises: Premises, chore: &'static Chore) {
-    let broker = premises.broker.clone();
-    let mut wait_ms = (chore.first_delay_ms)(&broker);
+async fn run(context: MaintenanceContext, task: &'static PeriodicTask) {
+    let broker = context.broker.clone();
+    let mut wait_ms = (task.first_delay_ms)(&broker);
     loop {
         tokio::time::sleep(Duration::from_millis(wait_ms.max(1) as u64)).await;
-        let premises = premises.clone();
-        if broker.environment().blocking(move || (chore.work)(&premises)).await.is_err() {
-            return tracing::debug!("no more {}: the broker is stopping", chore.name);
+        let context = context.clone();
+        if broker.environment().blocking(move || (task.work)(&context)).await.is_err() {
+            return tracing::debug!("no more {}: the broker is stopping", task.name);
         }
-        wait_ms = (chore.interval_ms)(&broker);
+        wait_ms = (task.interval_ms)(&broker);
     }
 }
 
@@ -95,7 +100,7 @@ fn checkpoint_interval_ms(broker: &Broker) -> i64 {
     i64::from(recovery_points.min(log_starts))
 }
 
-fn delete_old_segments(Premises { broker, .. }: &Premises) {
+fn delete_old_segments(MaintenanceContext { broker, .. }: &MaintenanceContext) {
     let now_ms = broker.environment().clock.now_ms();
     for partition in broker.hosted().partitions() {
         match partition.log().delete_old_segments(now_ms) {
@@ -114,7 +119,7 @@ fn delete_old_segments(Premises { broker, .. }: &Premises) {
 }
 
 /// Compacts partition after partition, the one with the most to gain first, until none is due.
-fn compact(Premises { broker, .. }: &Premises) {
+fn compact(MaintenanceContext { broker, .. }: &MaintenanceContext) {
     if !broker.config().log_cleaner_enable {
         return;
     }
@@ -179,7 +184,7 @@ fn compact_partition(broker: &Broker, partition: &Partition, cleanable: &Cleanab
     }
 }
 
-fn checkpoint_offsets(Premises { broker, metadata_dirs }: &Premises) {
+fn checkpoint_offsets(MaintenanceContext { broker, metadata_dirs }: &MaintenanceContext) {
     if let Err(error) = broker.log_dirs().checkpoint_offsets() {
         broker.note_storage_error(&error);
     }
@@ -188,18 +193,18 @@ fn checkpoint_offsets(Premises { broker, metadata_dirs }: &Premises) {
     }
 }
 
-fn checkpoint_high_watermarks(Premises { broker, .. }: &Premises) {
+fn checkpoint_high_watermarks(MaintenanceContext { broker, .. }: &MaintenanceContext) {
     if let Err(error) = broker.log_dirs().checkpoint_high_watermarks() {
         broker.note_storage_error(&error);
     }
 }
 
-fn forget_producers(Premises { broker, .. }: &Premises) {
+fn forget_producers(MaintenanceContext { broker, .. }: &MaintenanceContext) {
     let now_ms = broker.environment().clock.now_ms();
     broker.hosted().partitions().for_each(|partition| partition.log().remove_expired_producers(now_ms));
 }
 
-fn sweep(Premises { broker, .. }: &Premises) {
+fn delete_files(MaintenanceContext { broker, .. }: &MaintenanceContext) {
     let now_ms = broker.environment().clock.now_ms();
     if let Err(error) = broker.log_dirs().remove_deleted(now_ms) {
         broker.note_storage_error(&error);

@@ -96,7 +96,7 @@ async fn move_one(broker: &Arc<Broker>, partition: Arc<Partition>) {
             Ok(Ok(Some(target))) => {
                 tracing::info!("{name} was moved to log directory {target}");
                 let id = TopicIdPartition { topic_id: partition.topic_id(), partition: partition.index() };
-                return directory_assignments::tell(broker, &broker.image(), [&id]);
+                return directory_assignments::report(broker, &broker.image(), [&id]);
             }
             Ok(Err(MoveError::NoReplica(_))) => return tracing::info!("cancelled the move of {name}"),
             Ok(Err(error)) => {

@@ -13,7 +13,7 @@ use klamm_security::acl::{Operation, ResourceType};
 
 use super::authorization::Resource;
 use crate::connections::peer::ListenerRole;
-use crate::connections::request::{Fault, RequestContext};
+use crate::connections::request::{RequestContext, RequestError};
 
 /// From this version on AddPartitionsToTxn is a request of brokers.
 const BROKERS_ADD_PARTITIONS_SINCE: i16 = 4;
@@ -22,7 +22,7 @@ const BROKERS_ADD_PARTITIONS_SINCE: i16 = 4;
 type Verdict = Result<(), ErrorCode>;
 
 /// Looks into a request before its handler does.
-type Check = fn(&RequestContext<'_>, Reader<'_>) -> Result<Verdict, Fault>;
+type Check = fn(&RequestContext<'_>, Reader<'_>) -> Result<Verdict, RequestError>;
 
 /// The right that the sender of a request needs.
 #[derive(Clone, Copy)]
@@ -138,14 +138,14 @@ fn need(api: ApiKey, version: i16, role: ListenerRole) -> Need {
 }
 
 /// Checks the rights for a request as a whole.
-pub(crate) fn check(context: &RequestContext<'_>, body: &Reader<'_>) -> Result<Verdict, Fault> {
+pub(crate) fn check(context: &RequestContext<'_>, body: &Reader<'_>) -> Result<Verdict, RequestError> {
     if context.broker.security.authorizer().is_none() {
         return Ok(Ok(()));
     }
     let api = context.responder().api;
     let first_text = || {
         let text = body.clone().nullable_string(api.is_flexible(context.version));
-        text.map(Option::unwrap_or_default).map_err(|error| Fault::Body { api, error })
+        text.map(Option::unwrap_or_default).map_err(|error| RequestError::Body { api, error })
     };
     Ok(match need(api, context.version, context.peer.role) {
         Need::Nothing | Need::EachResource => Ok(()),
@@ -195,7 +195,7 @@ pub(crate) fn check_config(
 }
 
 /// Markers are written by brokers, and by administrators who abort a hanging transaction.
-fn may_write_markers(context: &RequestContext<'_>, _: Reader<'_>) -> Result<Verdict, Fault> {
+fn may_write_markers(context: &RequestContext<'_>, _: Reader<'_>) -> Result<Verdict, RequestError> {
     Ok(match context.broker.may_see(context.peer, Operation::Alter, Resource::Cluster) {
         true => Ok(()),
         false => context.check(Operation::ClusterAction, Resource::Cluster),
@@ -203,7 +203,7 @@ fn may_write_markers(context: &RequestContext<'_>, _: Reader<'_>) -> Result<Verd
 }
 
 /// Producers without a transactional id need no right but to write somewhere.
-fn may_get_producer_id(context: &RequestContext<'_>, mut body: Reader<'_>) -> Result<Verdict, Fault> {
+fn may_get_producer_id(context: &RequestContext<'_>, mut body: Reader<'_>) -> Result<Verdict, RequestError> {
     let request: InitProducerIdRequest<'_> = context.decode(&mut body)?;
     Ok(match request.transactional_id.as_deref().map(Resource::TransactionalId) {
         Some(id) if request.enable2_pc => {
@@ -215,18 +215,21 @@ fn may_get_producer_id(context: &RequestContext<'_>, mut body: Reader<'_>) -> Re
     })
 }
 
-fn may_add_offsets(context: &RequestContext<'_>, mut body: Reader<'_>) -> Result<Verdict, Fault> {
+fn may_add_offsets(context: &RequestContext<'_>, mut body: Reader<'_>) -> Result<Verdict, RequestError> {
     let request: AddOffsetsToTxnRequest<'_> = context.decode(&mut body)?;
     let of_id = context.check(Operation::Write, Resource::TransactionalId(&request.transactional_id));
     Ok(of_id.and_then(|()| context.check(Operation::Read, Resource::Group(&request.group_id))))
 }
 
-fn may_join_consumer_group(context: &RequestContext<'_>, mut body: Reader<'_>) -> Result<Verdict, Fault> {
+fn may_join_consumer_group(
+    context: &RequestContext<'_>,
+    mut body: Reader<'_>,
+) -> Result<Verdict, RequestError> {
     let request: ConsumerGroupHeartbeatRequest<'_> = context.decode(&mut body)?;
     Ok(may_join(context, &request.group_id, &request.subscribed_topic_names.unwrap_or_default()))
 }
 
-fn may_join_share_group(context: &RequestContext<'_>, mut body: Reader<'_>) -> Result<Verdict, Fault> {
+fn may_join_share_group(context: &RequestContext<'_>, mut body: Reader<'_>) -> Result<Verdict, RequestError> {
     let request: ShareGroupHeartbeatRequest<'_> = context.decode(&mut body)?;
     Ok(may_join(context, &request.group_id, &request.subscribed_topic_names.unwrap_or_default()))
 }

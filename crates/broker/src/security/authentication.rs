@@ -18,7 +18,7 @@ use super::credentials::ListenerCredentials;
 use super::listener_security::ListenerSecurity;
 use crate::broker::Broker;
 use crate::connections::peer::Peer;
-use crate::connections::request::{Fault, HandlerResult, Outcome, Response};
+use crate::connections::request::{HandlerResult, Outcome, RequestError, Response};
 
 /// The shortest time between two renewals of a session. The first renewal may come at once, as in Kafka.
 const RELOGIN_AFTER: Duration = Duration::from_secs(1);
@@ -116,17 +116,17 @@ impl Session {
     }
 
     /// Whether a request of this kind may be handled now.
-    pub(crate) fn admit(&self, api: ApiKey) -> Result<Admission, Fault> {
+    pub(crate) fn admit(&self, api: ApiKey) -> Result<Admission, RequestError> {
         let is_login = matches!(api, ApiKey::SaslHandshake | ApiKey::SaslAuthenticate);
         match &*self.0.lock() {
             State::Open(client) if is_login || client.expires.is_none_or(|end| Instant::now() < end) => {
                 Ok(Admission::Granted)
             }
-            State::Open(_) => Err(Fault::SessionExpired),
+            State::Open(_) => Err(RequestError::SessionExpired),
             State::Closed if matches!(api, ApiKey::ApiVersions | ApiKey::SaslHandshake) => {
                 Ok(Admission::Granted)
             }
-            State::Closed => Err(Fault::NotAuthenticated(api)),
+            State::Closed => Err(RequestError::NotAuthenticated(api)),
             State::LoggingIn(_) if api == ApiKey::SaslAuthenticate => Ok(Admission::Granted),
             State::LoggingIn(_) => Ok(Admission::Refused(ErrorCode::ILLEGAL_SASL_STATE)),
         }
@@ -238,8 +238,8 @@ pub(crate) fn answer_raw(
     received_at: Instant,
 ) -> HandlerResult {
     let step = peer.session.authenticate(broker, peer, message);
-    let step = step.ok_or(Fault::NotAuthenticated(ApiKey::SaslAuthenticate))?;
-    let step = step.map_err(Fault::LoginFailed)?;
+    let step = step.ok_or(RequestError::NotAuthenticated(ApiKey::SaslAuthenticate))?;
+    let step = step.map_err(RequestError::LoginFailed)?;
     let size = i32::try_from(step.bytes.len()).unwrap_or(i32::MAX);
     Ok(Outcome::Respond(Response {
         bytes: [&size.to_be_bytes()[..], &step.bytes].concat(),

@@ -26,7 +26,7 @@ pub(crate) fn metered(context: &RequestContext<'_>, handle: impl FnOnce() -> Han
         _ if context.is_exempt.get() => outcome,
         Outcome::Respond(response) => Outcome::Respond(meter.settle(response)),
         Outcome::Later(later) => Outcome::Later(meter.follow(later)),
-        Outcome::Exclusive(later) => Outcome::Exclusive(meter.follow(later)),
+        Outcome::BlocksConnection(later) => Outcome::BlocksConnection(meter.follow(later)),
         Outcome::Last(_) | Outcome::Silent => outcome,
     })
 }

@@ -26,7 +26,7 @@ use crate::connections::peer::ListenerRole;
 use crate::controller::config_rules::NodeConfigRules;
 use crate::controller::dead_brokers;
 use crate::controller::{
-    ControllerHandle, Driver, DriverError, DriverParts, Idleness, MetadataLog, MetadataLogError,
+    ControllerHandle, Driver, DriverError, DriverParts, MetadataLog, MetadataLogError, NoopRecords,
     OutboundConfig, PeriodicElections, Requests, SnapshotPolicy,
 };
 use crate::coordinators::groups::GroupCoordinator;
@@ -185,7 +185,7 @@ impl Starting {
             peers: peers(security.transport.to_brokers.clone()),
             controllers: peers(security.transport.to_controllers.clone()),
             moves: Default::default(),
-            untold_replicas: Default::default(),
+            directory_assignments: Default::default(),
             isr_changes: Default::default(),
             throttles: Throttles::new(&config),
             fetchers: Fetchers::new(node.inter_broker_listener.clone()),
@@ -268,7 +268,7 @@ fn run_controller(
         min_insync_replicas: config.min_insync_replicas,
         snapshots,
         elections: PeriodicElections::new(&config),
-        idleness: Idleness::new(config.metadata_max_idle_interval_ms),
+        noop_records: NoopRecords::new(config.metadata_max_idle_interval_ms),
         outbound: OutboundConfig {
             cluster_id: broker.cluster_id().to_owned(),
             listener: broker.controller_listener().to_owned(),

@@ -297,7 +297,7 @@ impl LogDirs {
         now_ms: i64,
     ) -> Result<Replica, CreateError> {
         if self.get(partition).is_none() {
-            self.set_namesakes_aside(|name| name == partition, now_ms);
+            self.rename_namesakes_to_stray(|name| name == partition, now_ms);
         }
         let mut contents = self.contents.write();
         contents.check_unused(partition)?;

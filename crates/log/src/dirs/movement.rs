@@ -238,7 +238,7 @@ fn copy_once(current: &Log, future: &Log, bytes_max: usize, now_ms: i64) -> Resu
     let mut bytes = vec![0; data.length];
     disk::read_exact_at(&*data.file, &mut bytes, data.position)
         .map_err(|e| StorageError::new("read", &current.dir(), e))?;
-    if current.gap() == Some(offset) {
+    if current.first_missing_offset() == Some(offset) {
         // A recovery finds what is missing between segments only.
         let next = bytes.first_chunk().map_or(offset, |first| i64::from_be_bytes(*first));
         future.begin_segment(next, now_ms)?;
@@ -283,7 +283,9 @@ fn cut_where_they_part(current: &Log, future: &Log, now_ms: i64) -> Result<(), M
         future.truncate_fully_and_start_at(start, start, now_ms)?;
     }
     // What a loss of power took from the copy is still in the original.
-    if let Some(gap) = future.gap().filter(|gap| current.gap() != Some(*gap)) {
+    if let Some(gap) =
+        future.first_missing_offset().filter(|gap| current.first_missing_offset() != Some(*gap))
+    {
         future.truncate_to(gap, now_ms)?;
     }
     future.truncate_to(current.log_end_offset(), now_ms)?;

@@ -22,7 +22,7 @@ impl LogDirs {
 
     /// Gives those that were not chosen Kafka's `-stray` names, under which they are never loaded and never removed. What the disk refuses
     /// stays for the next start.
-    pub fn set_namesakes_aside(&self, is_meant: impl Fn(&TopicPartition) -> bool, now_ms: i64) {
+    pub fn rename_namesakes_to_stray(&self, is_meant: impl Fn(&TopicPartition) -> bool, now_ms: i64) {
         let meant: Vec<_> =
             self.contents.write().namesakes.extract_if(.., |partition, _| is_meant(partition)).collect();
         for (partition, others) in meant {
@@ -68,5 +68,5 @@ pub(super) fn keep_better(kept: &mut Replica, mut other: Replica) -> Replica {
 /// what was deleted.
 fn rank(replica: &Replica) -> (Option<i32>, i64, bool, i64) {
     let log = &replica.log;
-    (log.latest_epoch(), log.log_end_offset(), log.gap().is_none(), log.log_start_offset())
+    (log.latest_epoch(), log.log_end_offset(), log.first_missing_offset().is_none(), log.log_start_offset())
 }

@@ -111,7 +111,7 @@ impl LogDirs {
         self.write_checkpoints(directory)?;
         self.write_high_watermarks(directory)?;
         // The next start has to look at a log that failed, since what it has on the disk contradicts itself, and at one that misses records.
-        match logs.iter().any(|log| log.is_failed() || log.gap().is_some()) {
+        match logs.iter().any(|log| log.is_failed() || log.first_missing_offset().is_some()) {
             true => Ok(()),
             false => directory.end(&*self.disk, broker_epoch),
         }

@@ -140,14 +140,14 @@ impl Log {
 
     /// Where records are missing that a loss of power took from the middle of the log. Another replica may have them: whoever follows one
     /// goes on here.
-    pub fn gap(&self) -> Option<i64> {
+    pub fn first_missing_offset(&self) -> Option<i64> {
         let gap = self.gap.load(Ordering::Acquire);
         (self.log_start_offset()..NO_GAP).contains(&gap).then_some(gap)
     }
 
     /// Takes over what is missing in the log that this one is a copy of.
     pub(crate) fn note_gap_of(&self, original: &Self) {
-        let gap = original.gap().filter(|gap| *gap < self.log_end_offset());
+        let gap = original.first_missing_offset().filter(|gap| *gap < self.log_end_offset());
         self.gap.fetch_min(gap.unwrap_or(NO_GAP), Ordering::AcqRel);
     }
 
@@ -158,7 +158,7 @@ impl Log {
 
     /// The offset from which the log has to be verified after a crash. What is missing is found by that again, until it is there.
     pub fn verified_to(&self) -> i64 {
-        self.recovery_point().min(self.gap().unwrap_or(i64::MAX))
+        self.recovery_point().min(self.first_missing_offset().unwrap_or(i64::MAX))
     }
 
     /// Raises the high watermark, at most to the log end; returns the old and the new one if it moved.

@@ -111,7 +111,7 @@ impl Log {
     /// the device and makes sure first that this is in memory. `None` when there is nothing to read.
     ///
     /// Reads a piece of the index; nothing when the hint is good.
-    pub fn looked_at(
+    pub fn bytes_to_read(
         &self,
         offset: i64,
         bytes_max: usize,
@@ -119,7 +119,7 @@ impl Log {
     ) -> Result<Option<FileSlice>, ReadError> {
         let segments = self.segments.load();
         let Some(segment) = segments[floor(&segments, offset)..].first() else { return Ok(None) };
-        segment.looked_at(offset, bytes_max, hint).map_err(|e| self.read_error(segment, offset, e))
+        segment.bytes_to_read(offset, bytes_max, hint).map_err(|e| self.read_error(segment, offset, e))
     }
 
     fn read_present(
@@ -180,7 +180,7 @@ impl Log {
 }
 
 impl Segment {
-    fn looked_at(
+    fn bytes_to_read(
         &self,
         offset: i64,
         bytes_max: usize,

@@ -1,6 +1,8 @@
 //! Single steps.
 
-use klamm_replica::{FetchRefused, FollowerFetch, IsrProposal, Leader, LeaderStep, Moment, ProposalAnswer};
+use klamm_replica::{
+    FetchRefused, FollowerFetch, IsrProposal, Leader, LeaderStep, LogPosition, ProposalAnswer,
+};
 
 use crate::partition::{LAG_MS, moment, partition};
 
@@ -48,7 +50,7 @@ fn records_are_committed_when_all_in_sync_replicas_fetched_beyond_them() {
 #[test]
 fn the_leaders_own_copy_counts_once_it_is_written() {
     let mut leader = leader(&[1, 2]);
-    let unflushed = Moment { own_offset: 12, ..moment(0, 10, 14) };
+    let unflushed = LogPosition { own_offset: 12, ..moment(0, 10, 14) };
     assert_eq!(leader.fetched(fetch(2, 14), unflushed), Ok(advance(12)));
     assert_eq!(leader.appended(moment(0, 12, 14)), advance(14));
 }
@@ -56,7 +58,7 @@ fn the_leaders_own_copy_counts_once_it_is_written() {
 #[test]
 fn an_isr_below_the_minimum_commits_nothing() {
     let mut leader = leader(&[1]);
-    let strict = |moment| Moment { min_insync_replicas: 2, ..moment };
+    let strict = |moment| LogPosition { min_insync_replicas: 2, ..moment };
     assert_eq!(leader.appended(strict(moment(0, 10, 12))), LeaderStep::default());
     assert_eq!(leader.appended(moment(0, 10, 12)), advance(12));
     let joining = leader.fetched(fetch(2, 12), strict(moment(0, 10, 12)));

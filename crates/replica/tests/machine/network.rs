@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use klamm_metadata::partition::Partition;
 use klamm_replica::follower::truncation;
-use klamm_replica::{EpochEnd, FollowerFetch, IsrProposal, Leader, LeaderStep, Moment, ProposalAnswer};
+use klamm_replica::{EpochEnd, FollowerFetch, IsrProposal, Leader, LeaderStep, LogPosition, ProposalAnswer};
 
 use crate::partition::{LAG_MS, moment, partition};
 
@@ -70,9 +70,9 @@ impl Broker {
         EpochEnd { epoch: known, end_offset: end as i64 }
     }
 
-    fn moment(&self, now_ms: i64) -> Moment {
+    fn moment(&self, now_ms: i64) -> LogPosition {
         let at = moment(now_ms, self.high_watermark, self.end());
-        Moment { min_insync_replicas: MIN_ISR, ..at }
+        LogPosition { min_insync_replicas: MIN_ISR, ..at }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use klamm_metadata::partition::{LeaderRecoveryState, Partition};
 use klamm_protocol::Uuid;
-use klamm_replica::Moment;
+use klamm_replica::LogPosition;
 
 pub(crate) const LAG_MS: i64 = 1000;
 
@@ -24,8 +24,8 @@ pub(crate) fn partition(
     }
 }
 
-pub(crate) fn moment(now_ms: i64, high_watermark: i64, end_offset: i64) -> Moment {
-    Moment {
+pub(crate) fn moment(now_ms: i64, high_watermark: i64, end_offset: i64) -> LogPosition {
+    LogPosition {
         now_ms,
         high_watermark,
         end_offset,

@@ -179,10 +179,10 @@ impl Partition {
         }
         if !leadership.is_alone {
             self.note_own_append();
-            self.ended.advance(end_offset);
+            self.log_end_waiters.advance(end_offset);
         }
         let high_watermark = log.high_watermark();
-        self.committed.advance(high_watermark);
+        self.high_watermark_waiters.advance(high_watermark);
         let may_be_unflushed =
             appended.is_duplicate || matches!(appended.flush_due, FlushDue::BeforeAnswer(_));
         let awaits = match acks {
@@ -241,7 +241,7 @@ impl Partition {
     /// Raises the high watermark and wakes those who waited for it.
     pub(super) fn commit_up_to(&self, offset: i64) {
         if let Some((_, high_watermark)) = self.log.load().advance_high_watermark(offset) {
-            self.committed.advance(high_watermark);
+            self.high_watermark_waiters.advance(high_watermark);
         }
     }
 
@@ -279,7 +279,7 @@ impl Partition {
     pub(crate) async fn commits(&self, end_offset: i64, leader_epoch: i32) -> Result<(), ErrorCode> {
         let woken = Arc::new(Notify::new());
         loop {
-            let _place = self.committed.register(end_offset, &woken);
+            let _place = self.high_watermark_waiters.register(end_offset, &woken);
             let is_reached = self.high_watermark() >= end_offset;
             // Looked at after the high watermark: what another leader committed at this offset is something else.
             let leadership = self.leadership();
@@ -299,7 +299,7 @@ impl Partition {
     async fn flushed(&self, appended: &Appended) -> Result<(), ErrorCode> {
         let woken = Arc::new(Notify::new());
         loop {
-            let _place = self.flushed.register(appended.end_offset, &woken);
+            let _place = self.flush_waiters.register(appended.end_offset, &woken);
             let log = self.log.load_full();
             let is_reached = self.own_offset(&log) >= appended.end_offset;
             if !self.leadership().lasts_since(appended.leader_epoch) {

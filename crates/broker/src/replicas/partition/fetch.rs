@@ -191,7 +191,7 @@ impl Partition {
 
     /// What a fetch from `offset` on would read from the device, on the way to its answer or with it.
     pub(crate) fn cold_part(&self, offset: i64, bytes_max: usize) -> Option<FileSlice> {
-        let looked_at = self.log.load().looked_at(offset, bytes_max, self.hints.get(offset));
+        let looked_at = self.log.load().bytes_to_read(offset, bytes_max, self.hints.get(offset));
         // The fetch itself meets the same error.
         let part = looked_at.ok().flatten()?;
         (!part.file.is_cached(part.position, part.length)).then(|| file_slice(part))
@@ -292,8 +292,8 @@ impl Partition {
     /// Has `notify` notified when there is something for a reader at `offset`.
     pub(crate) fn wake_beyond(&self, offset: i64, reader: Reader, notify: &Arc<Notify>) -> Waiting {
         match reader {
-            Reader::Consumer { .. } => self.committed.register(offset + 1, notify),
-            Reader::Follower { .. } => self.ended.register(offset + 1, notify),
+            Reader::Consumer { .. } => self.high_watermark_waiters.register(offset + 1, notify),
+            Reader::Follower { .. } => self.log_end_waiters.register(offset + 1, notify),
         }
     }
 }

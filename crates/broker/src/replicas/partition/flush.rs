@@ -105,9 +105,9 @@ impl Partition {
 
     /// What is below the log's recovery point counts as this broker's copy.
     pub(super) fn note_flushed(&self, log: &Log) {
-        self.flushed.advance(log.recovery_point());
+        self.flush_waiters.advance(log.recovery_point());
         if let Some((_, high_watermark)) = log.advance_if_alone(log.recovery_point()) {
-            self.committed.advance(high_watermark);
+            self.high_watermark_waiters.advance(high_watermark);
         } else {
             self.note_own_append();
         }

@@ -42,7 +42,7 @@ impl Partition {
     pub(crate) fn position(&self) -> Option<Position> {
         let leadership = self.leadership();
         let log = self.log.load();
-        let (fetch_offset, epoch) = match self.gap(&log) {
+        let (fetch_offset, epoch) = match self.first_missing_offset(&log) {
             Some(gap) => (gap, gap.checked_sub(1).and_then(|before| log.epoch_for_offset(before))),
             None => (log.log_end_offset(), log.latest_epoch()),
         };
@@ -77,11 +77,11 @@ impl Partition {
                 Err(klamm_log::AppendError::Empty) => {}
                 Err(error) => return Err(error.into()),
             }
-            self.ended.advance(log.log_end_offset());
+            self.log_end_waiters.advance(log.log_end_offset());
         }
         log.advance_high_watermark(fetched.high_watermark);
         log.advance_log_start(fetched.log_start_offset);
-        self.committed.advance(log.high_watermark());
+        self.high_watermark_waiters.advance(log.high_watermark());
         Ok(must_flush)
     }
 
@@ -125,14 +125,14 @@ impl Partition {
 
     /// Whether records are missing in the middle that the leader may have.
     pub(crate) fn has_gap(&self) -> bool {
-        self.gap(&self.log.load()).is_some()
+        self.first_missing_offset(&self.log.load()).is_some()
     }
 
     /// Where the log is to be cut for the records that are missing behind it. What has led stays whole until the next start: it may be in
     /// sync, and what lies behind its gap was acknowledged on the strength of that. The next start counts as after a crash, which takes the
     /// replica out of the in-sync ones where there are others.
-    fn gap(&self, log: &Log) -> Option<i64> {
-        log.gap().filter(|_| !self.has_led.load(Ordering::Relaxed))
+    fn first_missing_offset(&self, log: &Log) -> Option<i64> {
+        log.first_missing_offset().filter(|_| !self.has_led.load(Ordering::Relaxed))
     }
 
     /// Cuts the log where records are missing: they come from the leader, with all behind them. Waits for the disk.
@@ -152,7 +152,8 @@ impl Partition {
         let _leader = self.leader.lock();
         self.check_following(asked)?;
         let log = self.log.load();
-        let beyond_gap = self.gap(&log).filter(|gap| *gap < leader_start).map(|_| leader_start);
+        let beyond_gap =
+            self.first_missing_offset(&log).filter(|gap| *gap < leader_start).map(|_| leader_start);
         let out_of_range = match beyond_gap {
             Some(offset) => OutOfRange::StartOver { offset },
             None => out_of_range(log.log_end_offset(), leader_start, leader_end),

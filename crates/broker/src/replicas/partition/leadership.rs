@@ -11,7 +11,7 @@ use klamm_log::Log;
 use klamm_metadata::cluster::{BrokerRegistration, ClusterImage};
 use klamm_metadata::partition::Partition as Registration;
 use klamm_protocol::ErrorCode;
-use klamm_replica::{FollowerFetch, IsrProposal, Leader, LeaderStep, Moment, ProposalAnswer};
+use klamm_replica::{FollowerFetch, IsrProposal, Leader, LeaderStep, LogPosition, ProposalAnswer};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
@@ -249,7 +249,7 @@ impl Partition {
     pub(crate) async fn deleted_everywhere(&self, offset: i64, deadline: Instant) -> Result<i64, ErrorCode> {
         let woken = Arc::new(Notify::new());
         loop {
-            let _place = self.lowered.register(offset, &woken);
+            let _place = self.low_watermark_waiters.register(offset, &woken);
             let low_watermark = self.as_leader(|leader| leader.low_watermark(self.log_start_offset()));
             let low_watermark = low_watermark.ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
             if low_watermark >= offset {
@@ -304,7 +304,7 @@ impl Partition {
     }
 
     /// One step of the leader machine, where this broker leads.
-    fn step(&self, step: impl FnOnce(&mut Leader, Moment) -> LeaderStep) -> Option<IsrProposal> {
+    fn step(&self, step: impl FnOnce(&mut Leader, LogPosition) -> LeaderStep) -> Option<IsrProposal> {
         let mut leader = self.leader.lock();
         let known = leader.as_mut()?;
         let step = step(known, self.moment(&self.log.load()));
@@ -315,12 +315,12 @@ impl Partition {
 
     /// Wakes those who wait for replicas to delete records: one of them may be gone now, or fenced, and not count any more.
     fn note_low_watermark(&self, leader: &Leader) {
-        self.lowered.advance(leader.low_watermark(self.log_start_offset()));
+        self.low_watermark_waiters.advance(leader.low_watermark(self.log_start_offset()));
     }
 
-    fn moment(&self, log: &Log) -> Moment {
+    fn moment(&self, log: &Log) -> LogPosition {
         let settings = self.settings.load();
-        Moment {
+        LogPosition {
             now_ms: self.environment.clock.monotonic_ms(),
             high_watermark: log.high_watermark(),
             end_offset: log.log_end_offset(),
@@ -337,7 +337,7 @@ impl Partition {
         if new != old {
             self.leadership.store(Arc::new(new));
             // Who waits for the high watermark may wait in vain now.
-            self.committed.wake_all();
+            self.high_watermark_waiters.wake_all();
         }
     }
 

@@ -60,13 +60,13 @@ pub(crate) struct Partition {
     /// This broker has led the partition since it started.
     has_led: AtomicBool,
     /// Those who wait for the high watermark.
-    committed: Arc<OffsetWaiters>,
+    high_watermark_waiters: Arc<OffsetWaiters>,
     /// Those who wait for the log end: followers.
-    ended: Arc<OffsetWaiters>,
+    log_end_waiters: Arc<OffsetWaiters>,
     /// Those who wait for the least log start of all replicas.
-    lowered: Arc<OffsetWaiters>,
+    low_watermark_waiters: Arc<OffsetWaiters>,
     /// Those who wait for a flush.
-    flushed: Arc<OffsetWaiters>,
+    flush_waiters: Arc<OffsetWaiters>,
     flushes: Flushes,
     unflushed_since_ms: AtomicI64,
     hints: fetch::ReadHints,
@@ -115,10 +115,10 @@ impl Partition {
             leadership: ArcSwap::from_pointee(Leadership::NONE),
             leader: Mutex::default(),
             has_led: AtomicBool::new(false),
-            committed: Arc::default(),
-            ended: Arc::default(),
-            lowered: Arc::default(),
-            flushed: Arc::default(),
+            high_watermark_waiters: Arc::default(),
+            log_end_waiters: Arc::default(),
+            low_watermark_waiters: Arc::default(),
+            flush_waiters: Arc::default(),
             flushes: Flushes::default(),
             unflushed_since_ms: AtomicI64::new(flush::NEVER),
             hints: fetch::ReadHints::default(),
@@ -235,7 +235,12 @@ impl Partition {
     }
 
     fn wake_all(&self) {
-        let waiters = [&self.committed, &self.ended, &self.lowered, &self.flushed];
+        let waiters = [
+            &self.high_watermark_waiters,
+            &self.log_end_waiters,
+            &self.low_watermark_waiters,
+            &self.flush_waiters,
+        ];
         waiters.into_iter().for_each(|waiters| waiters.wake_all());
     }
 

@@ -145,7 +145,7 @@ fn a_follower_goes_on_where_records_are_missing() {
     let partition = partition("t");
     partition.follow(2, &led(5), &cluster(&[1, 2]).cluster);
     let with_gap = log_with_gap();
-    let (gap, end) = (with_gap.gap().unwrap(), with_gap.log_end_offset());
+    let (gap, end) = (with_gap.first_missing_offset().unwrap(), with_gap.log_end_offset());
     partition.replace_log(Arc::new(with_gap));
     let position = partition.position().unwrap();
     assert!(partition.has_gap() && position.fetch_offset == gap && gap < end);
@@ -162,7 +162,7 @@ fn what_has_led_is_not_cut_at_its_gap() {
     let end = partition.log().log_end_offset();
     partition.follow(1, &led(5), &cluster(&[1, 2]).cluster);
     partition.follow(2, &led(6), &cluster(&[1, 2]).cluster);
-    assert!(partition.log().gap().is_some() && !partition.has_gap());
+    assert!(partition.log().first_missing_offset().is_some() && !partition.has_gap());
     assert_eq!(partition.position().unwrap().fetch_offset, end);
 }
 

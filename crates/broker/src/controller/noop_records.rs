@@ -1,13 +1,13 @@
 //! How long the active controller has written nothing: `metadata.max.idle.interval.ms` (KIP-835).
 
 /// Time since the last record.
-pub(crate) struct Idleness {
-    /// None where idleness is no matter.
+pub(crate) struct NoopRecords {
+    /// None where noop_records is no matter.
     interval_ms: Option<i64>,
     since_ms: i64,
 }
 
-impl Idleness {
+impl NoopRecords {
     /// With 0, a controller may be idle for ever.
     pub(crate) fn new(interval_ms: i32) -> Self {
         Self { interval_ms: Some(i64::from(interval_ms)).filter(|ms| *ms > 0), since_ms: 0 }
@@ -35,12 +35,12 @@ mod tests {
 
     #[test]
     fn idleness_ends_an_interval_after_the_last_record() {
-        let mut idleness = Idleness::new(500);
-        idleness.begin(1000);
-        assert_eq!((idleness.is_over(1499), idleness.is_over(1500)), (false, true));
-        idleness.begin(1200);
-        assert_eq!(idleness.due_ms(), Some(1700));
-        let mut never = Idleness::new(0);
+        let mut noop_records = NoopRecords::new(500);
+        noop_records.begin(1000);
+        assert_eq!((noop_records.is_over(1499), noop_records.is_over(1500)), (false, true));
+        noop_records.begin(1200);
+        assert_eq!(noop_records.due_ms(), Some(1700));
+        let mut never = NoopRecords::new(0);
         never.begin(0);
         assert_eq!((never.due_ms(), never.is_over(i64::MAX)), (None, false));
     }
