@@ -20,11 +20,38 @@
 //! consumer.assign([(TopicPartition::new("greetings", 0), StartAt::Earliest)])?;
 //! if let Event::Records(records) = consumer.next().await? {
 //!     for record in &records {
-//!         println!("{:?}", record?.value);
+//!         println!("{}", String::from_utf8_lossy(record?.value.unwrap_or_default()));
 //!     }
 //! }
 //! # Ok(())
 //! # }
+//! ```
+//!
+//! A record borrows its key and value, so pass a `String` as `.value(&text)`. A member of a group subscribes, and commits
+//! the records that it has handled:
+//!
+//! ```no_run
+//! use klamm_client::{Consumer, ConsumerConfig, Event};
+//!
+//! #[tokio::main(flavor = "current_thread")]
+//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//!     let settings = [("bootstrap.servers", "localhost:9092"), ("group.id", "billing")];
+//!     let mut consumer = Consumer::new(ConsumerConfig::from_properties(settings)?)?;
+//!     consumer.subscribe(["orders"])?;
+//!     loop {
+//!         let Event::Records(records) = consumer.next().await? else { continue };
+//!         for record in &records {
+//!             println!("order at offset {}", record?.offset);
+//!         }
+//!         consumer.commit().await?;
+//!     }
+//! }
+//! ```
+//!
+//! ```toml
+//! [dependencies]
+//! klamm-client = { path = "../klamm/crates/client" }   # or `git = "…"`
+//! tokio = { version = "1", features = ["rt", "macros"] }
 //! ```
 //!
 //! Invariants:
