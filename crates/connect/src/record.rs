@@ -124,11 +124,7 @@ impl RawRecord {
         Self {
             key: read.key.map(Vec::from),
             value: read.value.map(Vec::from),
-            headers: read
-                .headers
-                .clone()
-                .map(|it| (it.key_str().into_owned(), it.value.map(Vec::from)))
-                .collect(),
+            headers: read.headers.map(|it| (it.key_str().into_owned(), it.value.map(Vec::from))).collect(),
             timestamp_ms: (read.timestamp >= 0).then_some(read.timestamp),
         }
     }

@@ -169,6 +169,7 @@ impl<'a> Player<'a> {
     }
 
     /// Reads the next answer and learns from it if it is the expected one.
+    #[expect(clippy::result_large_err, reason = "a difference is rare, and holds both answers")]
     fn compare(&mut self, name: &str, expected: &Value) -> Result<(), Difference> {
         let (api, mut actual) = self.connection(name).receive().expect("an answer, not the end");
         let mut expected = self.layouts.response(&api).complete(expected);

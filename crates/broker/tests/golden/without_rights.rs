@@ -84,7 +84,8 @@ fn call_all(address: SocketAddr, layouts: &Layouts, topic_id: &Value) -> Vec<Str
         if !(OPEN.contains(&api) || is_empty || is_refused(&existing)) {
             faults.push(format!("{api} {version} is not refused: {existing}"));
         }
-        if api != "ApiVersions" && existing.to_string().replace("secret", "absent") != absent.to_string() {
+        let (existing, absent) = (existing.to_string(), absent.to_string());
+        if api != "ApiVersions" && existing.replace("secret", "absent") != absent {
             faults.push(format!("{api} {version} reveals what exists: {existing} and {absent}"));
         }
         if all.to_string().contains("secret") {

@@ -70,7 +70,7 @@ impl Shares {
             read::<ShareFetchResponse<'_>>(body, call).ok_or("a ShareFetch answer is unreadable")?;
         for topic in &response.responses {
             for data in &topic.partitions {
-                let partition = TopicPartition::new(&groups.name("", topic.topic_id), data.partition_index);
+                let partition = TopicPartition::new(groups.name("", topic.topic_id), data.partition_index);
                 let asked_at = if nodes.is_deposed_leader(call, &partition) { 0 } else { call.sent_at };
                 for range in &data.acquired_records {
                     (range.first_offset..=range.last_offset).try_for_each(|offset| {
