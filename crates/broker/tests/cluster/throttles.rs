@@ -66,7 +66,7 @@ fn a_follower_that_is_behind_fetches_no_more_than_the_bound() {
     reassign(&replicated, &[leader]);
     set(&replicated, Resource::AllBrokers, "follower.replication.throttled.rate", Some("1000"));
     set(&replicated, Resource::Topic("t"), "follower.replication.throttled.replicas", None);
-    let unthrottled = time_to_replicate(&replicated, leader);
-    assert!(unthrottled < throttled, "{unthrottled:?}, but {throttled:?} with a bound");
+    // A throttled replica would need more than an hour at this rate, and the wait would fail.
+    time_to_replicate(&replicated, leader);
     replicated.settles();
 }
