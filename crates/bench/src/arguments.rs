@@ -30,7 +30,8 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     rounds: Option<u32>,
 
-    /// Seconds of a counted phase; 8, or 2 with --quick. Warm-ups and loads at a fixed rate last in proportion
+    /// Seconds of a counted phase; 8, or 2 with --quick. Warm-ups and loads at a fixed rate last in
+    /// proportion
     #[arg(long, value_name = "S", value_parser = clap::value_parser!(u32).range(1..))]
     seconds: Option<u32>,
 
@@ -58,7 +59,8 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "FILE")]
     pub(crate) json: Option<PathBuf>,
 
-    /// Files that --json wrote, for the scenarios that are not measured now; the first that has a figure counts
+    /// Files that --json wrote, for the scenarios that are not measured now; the first that has a figure
+    /// counts
     #[arg(long, value_name = "FILE", num_args = 1..)]
     pub(crate) rest_from: Vec<PathBuf>,
 

@@ -1,11 +1,11 @@
 //! `klamm-bench`: the same load on Klamm, on Apache Kafka and on the bare machine, in turn.
 //!
 //! Nothing here is part of the product, and nothing depends on it. What holds for every figure:
-//! - All targets get the same bytes from the same driver in the same run; rounds are interleaved, and the figure is
-//!   the median of its rounds.
+//! - All targets get the same bytes from the same driver in the same run; rounds are interleaved, and the
+//!   figure is the median of its rounds.
 //! - CPU is the user and system time of the target's own process, as the kernel accounts it.
-//! - Batches are prepared before the clock runs, so that the driver does little; where it was busy nonetheless, the
-//!   figure is marked.
+//! - Batches are prepared before the clock runs, so that the driver does little; where it was busy
+//!   nonetheless, the figure is marked.
 //! - Latencies count from the time a request was meant to leave.
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a program that prints what it measured")]
 

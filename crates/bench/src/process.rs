@@ -6,7 +6,8 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::failure::{Failure, Result};
 
-/// User and system time of the process since its start, in seconds. The kernel counts in ticks, mostly of 10 ms.
+/// User and system time of the process since its start, in seconds. The kernel counts in ticks, mostly of 10
+/// ms.
 pub(crate) fn cpu_seconds(pid: u32) -> Result<f64> {
     let stat = read(&format!("/proc/{pid}/stat"))?;
     // The name, in parentheses, may hold anything; what follows it is numbers.

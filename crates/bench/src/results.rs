@@ -118,8 +118,8 @@ impl Series {
 }
 
 impl Results {
-    /// Returns these results with the missing rows taken from the JSON of other runs. A row comes whole from one run, so its
-    /// ratios compare figures that were measured together.
+    /// Returns these results with the missing rows taken from the JSON of other runs. A row comes whole from
+    /// one run, so its ratios compare figures that were measured together.
     pub(crate) fn with_rest_from(&self, scenarios: &[Scenario], runs: &[Value]) -> Self {
         let mut rows = Vec::new();
         for scenario in scenarios {

@@ -1,4 +1,5 @@
-//! Rounds: every target in turn, again and again, so that what changes on the machine meanwhile meets them all.
+//! Rounds: every target in turn, again and again, so that what changes on the machine meanwhile meets them
+//! all.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -16,8 +17,8 @@ pub(crate) struct Plan {
     pub(crate) scale: Scale,
 }
 
-/// Runs all rounds of all scenarios, and hands on what there is before the first and after each. A target that fails in a scenario has no
-/// figures in it; the reason is printed.
+/// Runs all rounds of all scenarios, and hands on what there is before the first and after each. A target
+/// that fails in a scenario has no figures in it; the reason is printed.
 pub(crate) fn run(
     scenarios: &[Scenario],
     plan: &Plan,

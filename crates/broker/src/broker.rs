@@ -1,4 +1,4 @@
-//! What all connections and tasks of a broker share.
+//! The state that all connections and tasks of a broker share.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -56,8 +56,8 @@ pub(crate) struct Broker {
     /// Changes whenever `image` has.
     pub(crate) image_changes: watch::Sender<()>,
     pub(crate) hosted: ArcSwap<HostedTopics>,
-    /// Held while the replicas here are made to follow a new image, so that nobody compares folders that are new by it with the image
-    /// before it.
+    /// Held while the replicas here are made to follow a new image, so that nobody compares folders that are
+    /// new by it with the image before it.
     pub(crate) following: tokio::sync::Mutex<()>,
     pub(crate) log_dirs: Arc<LogDirs>,
     pub(crate) coordinators: Coordinators,
@@ -231,8 +231,8 @@ impl Broker {
         &self.metrics
     }
 
-    /// The sizes of sockets' buffers, where the settings name them. Kafka's default, 100 KiB, is not applied: the kernel does better
-    /// when it is left alone.
+    /// The sizes of sockets' buffers, where the settings name them. Kafka's default, 100 KiB, is not applied:
+    /// the kernel does better when it is left alone.
     pub(crate) fn socket_buffers(&self) -> SocketBuffers {
         let (layers, config) = (self.layers(), self.config());
         let named = |name, bytes: i32| layers.text(name).and_then(|_| usize::try_from(bytes).ok());
@@ -255,13 +255,15 @@ impl Broker {
         self.random_u128() as u32
     }
 
-    /// Reports what the disk refused outside of a request. A directory whose disk is broken goes offline by it.
+    /// Reports what the disk refused outside of a request. A directory whose disk is broken goes offline by
+    /// it.
     pub(crate) fn note_storage_error(&self, error: &klamm_log::StorageError) {
         tracing::error!("{error}");
         self.log_dirs.note_error(error);
     }
 
-    /// Creates topics with the defaults that the settings give. Returns why others were not created, which is also logged.
+    /// Creates topics with the defaults that the settings give. Returns why others were not created, which is
+    /// also logged.
     pub(crate) async fn create_topics_automatically(&self, names: Vec<String>) -> Failures {
         self.create_topics(names.into_iter().map(|name| self.automatic_topic(name)).collect()).await
     }
@@ -308,7 +310,8 @@ impl Broker {
         failures
     }
 
-    /// Waits until the metadata here is what was asked for, as it soon is where the controller that changed it is another node's.
+    /// Waits until the metadata here is what was asked for, as it soon is where the controller that changed
+    /// it is another node's.
     async fn wait_for_image(&self, is_awaited: impl Fn(&MetadataImage) -> bool) {
         let mut changes = self.image_changes.subscribe();
         let awaited = async {

@@ -1,6 +1,7 @@
 //! The seams between the broker and the world: network, disk, clock, randomness and threads.
 //!
-//! The broker runs unchanged in a simulation, which replaces each of them: one thread, one seed, a clock that jumps.
+//! The broker runs unchanged in a simulation, which replaces each of them: one thread, one seed, a clock that
+//! jumps.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -45,10 +46,11 @@ pub trait Executors: Send + Sync {
 
 /// Two clocks: one that says what time it is and may be set at any moment, and one for intervals.
 pub trait Clock: Send + Sync {
-    /// Milliseconds since 1970 UTC by the wall clock: for what is written down, and for what is compared with that.
+    /// Milliseconds since 1970 UTC by the wall clock: for what is written down, and for what is compared with
+    /// that.
     fn now_ms(&self) -> i64;
-    /// Milliseconds on a clock that is never set: for timeouts, sessions and whatever else lasts a while. Where it begins means nothing, but
-    /// it is positive, and only this process reads it.
+    /// Milliseconds on a clock that is never set: for timeouts, sessions and whatever else lasts a while.
+    /// Where it begins means nothing, but it is positive, and only this process reads it.
     fn monotonic_ms(&self) -> i64;
 }
 
@@ -76,8 +78,8 @@ pub struct Environment {
 }
 
 impl Environment {
-    /// The host that others dial for a listener that is advertised. One that names no host is found under this machine's name, as in
-    /// Kafka, and on the machine itself where that has none.
+    /// The host that others dial for a listener that is advertised. One that names no host is found under
+    /// this machine's name, as in Kafka, and on the machine itself where that has none.
     pub(crate) fn advertised_host(&self, listener: &Listener) -> String {
         let named = listener.host.clone().or_else(|| self.network.host_name());
         named.unwrap_or_else(|| "localhost".to_owned())

@@ -1,23 +1,26 @@
 //! Every bound of the broker that is not a Kafka setting, and what happens at it.
 
-/// Requests of one connection that may wait for their answers at the same time. At the bound the connection is not read
-/// further until the oldest is answered, and TCP holds the peer back.
+/// Requests of one connection that may wait for their answers at the same time. At the bound the connection
+/// is not read further until the oldest is answered, and TCP holds the peer back.
 pub(crate) const REQUESTS_IN_FLIGHT_MAX: usize = 128;
 
-/// Bytes of answers that may wait in memory for a slow peer. At the bound the connection's requests are not handled until
-/// some of them have left.
+/// Bytes of answers that may wait in memory for a slow peer. At the bound the connection's requests are not
+/// handled until some of them have left.
 pub(crate) const UNSENT_BYTES_MAX: usize = 1024 * 1024;
 
-/// Free receive buffers kept by each worker. Beyond the bound a buffer is freed when its connection has no use for it.
+/// Free receive buffers kept by each worker. Beyond the bound a buffer is freed when its connection has no
+/// use for it.
 pub(crate) const FREE_BUFFER_BYTES_MAX: usize = 2 * 1024 * 1024;
 
-/// Threads for work that waits on the disk: flushes, deletions, loading, cold reads. At the bound such work queues.
+/// Threads for work that waits on the disk: flushes, deletions, loading, cold reads. At the bound such work
+/// queues.
 pub(crate) const BLOCKING_THREADS_MAX: usize = 16;
 
 /// How long a blocking thread without work is kept.
 pub(crate) const BLOCKING_THREAD_IDLE_MS: u64 = 5_000;
 
-/// How long a stopping process waits for helper threads that are still at work. What they were at is found and mended on the next start.
+/// How long a stopping process waits for helper threads that are still at work. What they were at is found
+/// and mended on the next start.
 pub(crate) const STOP_MS_MAX: u64 = 300;
 
 /// How long a connection that is being shut down may take to receive the answers that are ready.
@@ -41,19 +44,23 @@ pub(crate) const METRICS_TOPICS_MAX: usize = 5_000;
 /// Partitions whose logs a scrape shows, the first by topic and index.
 pub(crate) const METRICS_PARTITIONS_MAX: usize = 10_000;
 
-/// Committed offsets that a scrape shows, the first by partition of the offsets topic, group, topic and index.
+/// Committed offsets that a scrape shows, the first by partition of the offsets topic, group, topic and
+/// index.
 pub(crate) const METRICS_GROUP_OFFSETS_MAX: usize = 10_000;
 
-/// How long the controller is asked to change in-sync replicas before the request is made anew from what is proposed then.
+/// How long the controller is asked to change in-sync replicas before the request is made anew from what is
+/// proposed then.
 pub(crate) const ISR_CHANGE_MS_MAX: u64 = 10_000;
 
 /// The wait before in-sync replicas are proposed again that the controller refused or did not answer.
 pub(crate) const ISR_CHANGE_RETRY_MS: u64 = 50;
 
-/// The first wait before a leader is asked again after an error; each further one is twice as long, up to `replica.fetch.backoff.ms`.
+/// The first wait before a leader is asked again after an error; each further one is twice as long, up to
+/// `replica.fetch.backoff.ms`.
 pub(crate) const REPLICA_RETRY_MS_MIN: u64 = 20;
 
-/// Log files that are kept open, however many the system allows. Beyond the bound the one that was used least recently is closed.
+/// Log files that are kept open, however many the system allows. Beyond the bound the one that was used least
+/// recently is closed.
 pub(crate) const OPEN_FILES_MAX: u64 = 1 << 20;
 
 /// Threads that load partitions on start, and close them on stop, for all log directories together.
@@ -65,11 +72,12 @@ pub(crate) const ASSIGNMENTS_PER_REQUEST_MAX: usize = 2250;
 /// Leader elections that one balancing step makes. What is left waits for the next.
 pub(crate) const ELECTIONS_PER_STEP_MAX: usize = 1000;
 
-/// How long a stopping broker waits for the controller's leave when no other broker could take its leaderships. After that it stops all
-/// the same.
+/// How long a stopping broker waits for the controller's leave when no other broker could take its
+/// leaderships. After that it stops all the same.
 pub(crate) const CONTROLLED_SHUTDOWN_ALONE_MS_MAX: u64 = 400;
 
-/// Bytes of an answer from another node, which are received as they come and not reserved. A larger one ends the connection.
+/// Bytes of an answer from another node, which are received as they come and not reserved. A larger one ends
+/// the connection.
 pub(crate) const PEER_FRAME_BYTES_MAX: usize = i32::MAX as usize;
 
 /// Connections to one other node that rest. At the bound the one that rests longest is closed.
@@ -78,35 +86,39 @@ pub(crate) const PEER_CONNECTIONS_IDLE_MAX: usize = 4;
 /// Other nodes to which connections rest. At the bound those to one of them are closed.
 pub(crate) const PEERS_IDLE_MAX: usize = 256;
 
-/// How long a connection may rest; its peer would close it after `connections.max.idle.ms`, 10 minutes. An older one is closed.
+/// How long a connection may rest; its peer would close it after `connections.max.idle.ms`, 10 minutes. An
+/// older one is closed.
 pub(crate) const PEER_CONNECTION_IDLE_MS_MAX: u64 = 9 * 60 * 1000;
 
-/// How long an answer waits for metadata that another node's controller has committed and that is not here yet. After that it is given as
-/// far as the metadata is known, and the client asks again.
+/// How long an answer waits for metadata that another node's controller has committed and that is not here
+/// yet. After that it is given as far as the metadata is known, and the client asks again.
 pub(crate) const METADATA_WAIT_MS_MAX: u64 = 1000;
 
-/// How long an answer that would name a leader whose connection has just ended waits for the election of another. After that it is given
-/// as the metadata has it.
+/// How long an answer that would name a leader whose connection has just ended waits for the election of
+/// another. After that it is given as the metadata has it.
 pub(crate) const LOST_LEADER_MS_MAX: u64 = 1000;
 
-/// How long such an answer waits on after the election. The new leader needs a moment to apply the same metadata, and a
-/// client that it refuses backs off for 100 ms or more.
+/// How long such an answer waits on after the election. The new leader needs a moment to apply the same
+/// metadata, and a client that it refuses backs off for 100 ms or more.
 pub(crate) const NEW_LEADER_MS: u64 = 10;
 
 /// Bytes of a metadata snapshot. A larger one is neither read nor loaded from the leader.
 pub(crate) const SNAPSHOT_BYTES_MAX: u64 = 2 * 1024 * 1024 * 1024;
 
-/// How long a stopping leader of the metadata quorum waits until the others know that it steps down. After that it stops all the same, and
-/// they notice by themselves.
+/// How long a stopping leader of the metadata quorum waits until the others know that it steps down. After
+/// that it stops all the same, and they notice by themselves.
 pub(crate) const RESIGNATION_MS_MAX: u64 = 200;
 
-/// Users, client ids or addresses whose use of one quota is counted separately. Beyond the bound new ones share one account.
+/// Users, client ids or addresses whose use of one quota is counted separately. Beyond the bound new ones
+/// share one account.
 pub(crate) const QUOTA_ACCOUNTS_MAX: usize = 100_000;
 
-/// Connections that are held open for a moment because their address connects too often. Beyond the bound they are closed at once.
+/// Connections that are held open for a moment because their address connects too often. Beyond the bound
+/// they are closed at once.
 pub(crate) const THROTTLED_CONNECTIONS_MAX: usize = 128;
 
-/// Refusals written to the audit log in a second. Further ones are counted, and their number is written with the next line.
+/// Refusals written to the audit log in a second. Further ones are counted, and their number is written with
+/// the next line.
 pub(crate) const AUDIT_LINES_PER_SECOND_MAX: u64 = 200;
 
 /// Characters of a name in the audit log. A longer one is cut.
@@ -121,13 +133,15 @@ pub(crate) const AUTHENTICATION_MS_MAX: u64 = 30_000;
 /// How often key stores and trust stores are checked for changes.
 pub(crate) const STORE_CHECK_MS: u64 = 2000;
 
-/// The pause after a fetch of signing keys, so that tokens with invented key ids cannot flood the identity provider.
+/// The pause after a fetch of signing keys, so that tokens with invented key ids cannot flood the identity
+/// provider.
 pub(crate) const JWKS_FETCH_INTERVAL_MS_MIN: u64 = 10_000;
 
 /// How often a node logs that its authentication with other nodes fails.
 pub(crate) const PEER_REFUSAL_LOG_INTERVAL_MS: u64 = 10_000;
 
-/// Images of the metadata that wait to be published. Beyond the bound those in between are left out, and the node goes on with the last.
+/// Images of the metadata that wait to be published. Beyond the bound those in between are left out, and the
+/// node goes on with the last.
 pub(crate) const PUBLICATIONS_WAITING_MAX: usize = 64;
 
 /// How often a share coordinator is asked that moves, loads or cannot be reached. Then whoever asked is told.

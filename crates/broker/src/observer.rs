@@ -1,4 +1,4 @@
-//! A look into a running node for whoever checks a whole cluster: what it takes for the metadata, and how its replicas stand.
+//! A read-only view of a running node's metadata and replicas, for checks of a whole cluster.
 //!
 //! Nothing can be changed through it, and it does not keep a broker alive that is gone.
 

@@ -1,7 +1,7 @@
 //! The threads of a real broker: one a core that serves connections, one for control, helpers for the disk.
 //!
-//! Each worker runs a single-threaded runtime, so what a request touches stays on one core and nothing is handed to
-//! another thread on the way from socket to log and back.
+//! Each worker runs a single-threaded runtime, so what a request touches stays on one core and nothing is
+//! handed to another thread on the way from socket to log and back.
 
 use std::io;
 use std::sync::Mutex;

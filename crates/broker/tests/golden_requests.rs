@@ -1,5 +1,5 @@
-//! Real requests of Kafka's clients, in every version that is advertised, to a running broker: each gets an answer of its own
-//! version, to the last byte.
+//! Real requests of Kafka's clients, in every version that is advertised, to a running broker: each gets an
+//! answer of its own version, to the last byte.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};

@@ -46,7 +46,8 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "SECONDS", default_value_t = 60)]
     sync_within: u64,
 
-    /// Also run producers and consumers of librdkafka, Java and franz-go, and show how long each fault stops them
+    /// Also run producers and consumers of librdkafka, Java and franz-go, and show how long each fault stops
+    /// them
     #[arg(long)]
     pub(crate) foreign_clients: bool,
 
@@ -92,7 +93,8 @@ impl Arguments {
         Duration::from_secs(self.sync_within)
     }
 
-    /// The binary that was named, or the one that the sources make, in the profile in which this program was made.
+    /// The binary that was named, or the one that the sources make, in the profile in which this program was
+    /// made.
     pub(crate) fn klamm(&self) -> Result<PathBuf> {
         self.klamm.clone().map_or_else(klamm_peers::build_klamm, Ok).map_err(Failure::new)
     }

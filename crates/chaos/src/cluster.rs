@@ -213,8 +213,8 @@ impl Cluster {
         self.start_all()
     }
 
-    /// Starts a node again that has lost its only disk and ended, as somebody would. It may still be about to when there is room
-    /// again.
+    /// Starts a node again that has lost its only disk and ended, as somebody would. It may still be about to
+    /// when there is room again.
     pub(crate) fn revive_after(&mut self, draw: &Draw) -> Result<()> {
         if draw.kind == Kind::FullDisk && self.node(draw.node).has_died()? {
             self.start_all()?;

@@ -1,4 +1,5 @@
-//! Producers and consumers of librdkafka, Java and franz-go on a topic of their own, and how long faults stop them.
+//! Producers and consumers of librdkafka, Java and franz-go on a topic of their own, and how long faults stop
+//! them.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

@@ -1,12 +1,13 @@
 //! `klamm-chaos`: a cluster of real processes under load, and what is done to them.
 //!
-//! A cycle draws a fault and a node from the seed, lets it last, mends it, and waits until every partition is back in sync.
-//! Producers and a consumer work all the while. At the end the histories are checked: nothing acknowledged is lost, nothing
-//! is there twice, order holds, the consumer has seen every record. The schedule repeats with the seed; what the
-//! processes make of it does not.
+//! A cycle draws a fault and a node from the seed, lets it last, mends it, and waits until every partition is
+//! back in sync. Producers and a consumer work all the while. At the end the histories are checked: nothing
+//! acknowledged is lost, nothing is there twice, order holds, the consumer has seen every record. The
+//! schedule repeats with the seed; what the processes make of it does not.
 //!
-//! Nodes reach each other only through proxies of this process, which cut connections by who speaks to whom; clients
-//! reach them directly. Nothing here knows whose processes these are: `--node-command` runs another implementation.
+//! Nodes reach each other only through proxies of this process, which cut connections by who speaks to whom;
+//! clients reach them directly. Nothing here knows whose processes these are: `--node-command` runs another
+//! implementation.
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a program that prints what it has seen")]
 
 mod arguments;

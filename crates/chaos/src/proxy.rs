@@ -1,7 +1,8 @@
 //! The wires between nodes: TCP proxies whose links can be cut, each direction by itself.
 //!
-//! A proxy listens only while its node does: the port of a process that is gone refuses, as it does without a proxy. It does
-//! so before the ends of the process's connections are passed on, so whoever dials at once on such an end is refused.
+//! A proxy listens only while its node does: the port of a process that is gone refuses, as it does without a
+//! proxy. It does so before the ends of the process's connections are passed on, so whoever dials at once on
+//! such an end is refused.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};

@@ -1,8 +1,8 @@
 //! What the kernel knows of connections: which process holds the other end, and whether anybody listens.
 //!
-//! It is asked for one socket at a time (sock_diag of netlink). Its table of all of them takes as long to read as there are
-//! connections on the machine, dead ones included; where every new connection has to wait for that, peers lose patience, dial
-//! again, and the table only grows.
+//! It is asked for one socket at a time (sock_diag of netlink). Its table of all of them takes as long to
+//! read as there are connections on the machine, dead ones included; where every new connection has to wait
+//! for that, peers lose patience, dial again, and the table only grows.
 
 use std::fs;
 use std::io;
@@ -53,7 +53,8 @@ const ANY: [u8; 4] = [0xff; 4];
 const HEADER_BYTES: u32 = 16;
 const REQUEST_BYTES: u32 = HEADER_BYTES + 56;
 const ANSWER_BYTES_MAX: usize = 1024;
-/// Where in an answer the header's type stands, and where in a `struct inet_diag_msg` behind it what is wanted.
+/// Where in an answer the header's type stands, and where in a `struct inet_diag_msg` behind it what is
+/// wanted.
 const TYPE_AT: usize = 4;
 const STATE_AT: usize = 17;
 const INODE_AT: usize = 84;

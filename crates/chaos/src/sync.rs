@@ -14,8 +14,8 @@ const LOOK: Duration = Duration::from_millis(100);
 /// A voter that was not at the leader's end for so long does not keep up, in milliseconds.
 const VOTER_LAG_MS_MAX: i64 = 3_000;
 
-/// Waits until all is in sync, doing `meanwhile` before each look. Gives how long that took, or what is missing when the time
-/// is over.
+/// Waits until all is in sync, doing `meanwhile` before each look. Gives how long that took, or what is
+/// missing when the time is over.
 pub(crate) async fn wait(
     addresses: &[String],
     within: Duration,

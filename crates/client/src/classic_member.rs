@@ -13,7 +13,8 @@ use crate::cluster::Cluster;
 use crate::connection::Connection;
 use crate::{ClientConfig, RequestError};
 
-/// The four requests of a classic group's member. The caller decides when to send them and what the bytes mean.
+/// The four requests of a classic group's member. The caller decides when to send them and what the bytes
+/// mean.
 ///
 /// No method retries. After an error the next request looks the coordinator up again.
 pub struct ClassicMember {

@@ -5,8 +5,9 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use tokio::time::Instant;
 
-/// Milliseconds on a clock that is never set: deadlines, pauses and ages hold when somebody corrects the wall clock. It
-/// begins at the wall clock's time of the first call and follows tokio's clock, which a test or a simulation may control.
+/// Milliseconds on a clock that is never set: deadlines, pauses and ages hold when somebody corrects the wall
+/// clock. It begins at the wall clock's time of the first call and follows tokio's clock, which a test or a
+/// simulation may control.
 pub(crate) fn now_ms() -> i64 {
     static START: OnceLock<(i64, Instant)> = OnceLock::new();
     let now = Instant::now();

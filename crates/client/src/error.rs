@@ -1,4 +1,4 @@
-//! Errors of talking to brokers. What a single operation can say beyond that stands with the operation.
+//! Errors of talking to brokers. Errors of a single operation are defined beside that operation.
 
 use std::fmt;
 use std::sync::Arc;
@@ -72,13 +72,15 @@ pub enum ConnectError {
     },
 }
 
-/// The source of a [`ConnectError::Dial`] that no retry can mend. A variant of its own would break exhaustive matches of users.
+/// The source of a [`ConnectError::Dial`] that no retry can mend. A variant of its own would break exhaustive
+/// matches of users.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 struct AuthenticationFailure(String);
 
 impl ConnectError {
-    /// Returns whether a certificate or a login was refused by either side, or the settings for them cannot be used.
+    /// Returns whether a certificate or a login was refused by either side, or the settings for them cannot
+    /// be used.
     pub fn is_authentication(&self) -> bool {
         let Self::Dial { source, .. } = self else { return false };
         source.get_ref().is_some_and(|inner| inner.is::<AuthenticationFailure>())

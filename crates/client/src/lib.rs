@@ -1,12 +1,13 @@
 //! Kafka clients: [`Producer`], [`Consumer`], [`ShareConsumer`] and [`Admin`], native and asynchronous.
 //!
-//! Each client is a handle over a few tasks on the caller's tokio runtime. Decisions are made by machines without
-//! I/O (what to batch, in which order to retry, what to fetch, when to rejoin a group), which take the time as an
-//! argument; the tasks around them only talk. Everything goes through one cluster of connections and metadata.
+//! Each client is a handle over a few tasks on the caller's tokio runtime. Decisions are made by machines
+//! without I/O (what to batch, in which order to retry, what to fetch, when to rejoin a group), which take
+//! the time as an argument; the tasks around them only talk. Everything goes through one cluster of
+//! connections and metadata.
 //!
-//! Settings have Kafka's names: [`ProducerConfig`], [`ConsumerConfig`] and [`AdminConfig`] are built from names and
-//! values and say what is wrong with them. That includes `security.protocol`, `ssl.*` and `sasl.*`; PKCS#12 stores, OAuth servers and
-//! Kerberos need the cargo features `pkcs12`, `oauth` and `gssapi`.
+//! Settings have Kafka's names: [`ProducerConfig`], [`ConsumerConfig`] and [`AdminConfig`] are built from
+//! names and values and say what is wrong with them. That includes `security.protocol`, `ssl.*` and `sasl.*`;
+//! PKCS#12 stores, OAuth servers and Kerberos need the cargo features `pkcs12`, `oauth` and `gssapi`.
 //!
 //! ```no_run
 //! use klamm_client::{Consumer, ConsumerConfig, Event, Producer, ProducerConfig, ProducerRecord, StartAt, TopicPartition};
@@ -27,8 +28,8 @@
 //! # }
 //! ```
 //!
-//! A record borrows its key and value, so pass a `String` as `.value(&text)`. A member of a group subscribes, and commits
-//! the records that it has handled:
+//! A record borrows its key and value, so pass a `String` as `.value(&text)`. A member of a group subscribes,
+//! and commits the records that it has handled:
 //!
 //! ```no_run
 //! use klamm_client::{Consumer, ConsumerConfig, Event};

@@ -1,5 +1,5 @@
-//! Changes of settings at run time: what AlterConfigs and IncrementalAlterConfigs ask for, checked, and turned into the
-//! values to write to the metadata log.
+//! Changes of settings at run time. Checks AlterConfigs and IncrementalAlterConfigs, and returns the values
+//! to write to the metadata log.
 
 use crate::broker_config::BrokerConfig;
 use crate::conflict::{Conflict, require};
@@ -103,8 +103,8 @@ pub enum AlterError {
         /// The setting.
         name: String,
     },
-    /// The resource has no setting of this name. A broker keeps unknown ones for programs beside it, unless one is called
-    /// nearly so.
+    /// The resource has no setting of this name. A broker keeps unknown ones for programs beside it, unless
+    /// one is called nearly so.
     #[error("there is no setting {name}{}", did_you_mean(*nearest))]
     Unknown {
         /// The name.
@@ -158,10 +158,11 @@ const THREAD_COUNTS: &[&str] = &[
     "remote.log.reader.threads",
 ];
 
-/// Turns IncrementalAlterConfigs into edits, in the order of the request: `current` is what is set for the resource.
+/// Turns IncrementalAlterConfigs into edits, in the order of the request: `current` is what is set for the
+/// resource.
 ///
-/// A topic's or group's setting that keeps its value gets no edit; a broker's does, so that brokers read files anew
-/// that the value names.
+/// A topic's or group's setting that keeps its value gets no edit; a broker's does, so that brokers read
+/// files anew that the value names.
 pub fn incremental(
     resource: Resource<'_>,
     current: &Values,
@@ -345,7 +346,8 @@ fn check_broker(before: &Layers, after: &Layers) -> Result<(), AlterError> {
     Ok(check_local_retention(before, after)?)
 }
 
-/// What stays on the broker's own disk is part of what is kept at all. A file that says otherwise stands in the way of no other change.
+/// What stays on the broker's own disk is part of what is kept at all. A file that says otherwise stands in
+/// the way of no other change.
 fn check_local_retention(before: &Layers, after: &Layers) -> Result<(), Conflict> {
     for unit in ["ms", "bytes"] {
         let [all, local] = ["log.retention", "log.local.retention"].map(|name| format!("{name}.{unit}"));
@@ -376,7 +378,8 @@ fn check_group(layers: &Layers, edits: &[Edit], after: &Values) -> Result<(), Co
     check_names(layers, after)
 }
 
-/// A group's `kind.what` lies between the broker's `group.kind.min.what` and `group.kind.max.what`, where there are any.
+/// A group's `kind.what` lies between the broker's `group.kind.min.what` and `group.kind.max.what`, where
+/// there are any.
 fn check_bounds(layers: &Layers, name: &str, value: &str) -> Result<(), Conflict> {
     let Some((kind, what)) = name.split_once('.') else { return Ok(()) };
     let what = what.strip_prefix("num.").unwrap_or(what);

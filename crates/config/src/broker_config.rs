@@ -1,4 +1,4 @@
-//! A broker's settings as its code reads them; those that never change at run time are in `NodeConfig`.
+//! A broker's settings as its code reads them. Read-only settings are in `NodeConfig`.
 
 use std::path::{Path, PathBuf};
 

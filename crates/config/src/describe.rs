@@ -1,4 +1,4 @@
-//! What DescribeConfigs answers: values, where they come from, and all the other values they hide.
+//! Settings as DescribeConfigs shows them: values, sources and synonyms.
 
 use crate::layers::{Layers, Source, Values};
 use crate::names;
@@ -175,8 +175,9 @@ fn default_synonym(setting: &Setting) -> Vec<Synonym> {
     setting.default_text().map(synonym).into_iter().collect()
 }
 
-/// All that is set for a broker's setting and for those it falls back to, layer by layer. As in Kafka, what stands
-/// before the first value of the setting itself is left out: with the fallback alone set, the list is empty.
+/// All that is set for a broker's setting and for those it falls back to, layer by layer. As in Kafka, what
+/// stands before the first value of the setting itself is left out: with the fallback alone set, the list is
+/// empty.
 fn synonyms(layers: &Layers, name: &str, sensitive: bool) -> Vec<Synonym> {
     let mut all: Vec<_> = Vec::new();
     for name in chain(name) {

@@ -1,4 +1,5 @@
-//! The layers a broker's value is looked up in: set for this broker, set for all brokers, in its file, the default.
+//! The layers a broker's value is looked up in: set for this broker, set for all brokers, in its file, the
+//! default.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -40,7 +41,8 @@ impl Source {
     }
 }
 
-/// All that is set for a broker. Every value of a setting in the table is valid: `new` and `with_dynamic` see to it.
+/// All that is set for a broker. Every value of a setting in the table is valid: `new` and `with_dynamic` see
+/// to it.
 #[derive(Debug, Clone, Default)]
 pub struct Layers {
     file: Arc<Values>,
@@ -57,9 +59,9 @@ impl Layers {
         Ok(Self { file: Arc::new(file), ..Self::default() })
     }
 
-    /// The same file with other values set while brokers run, for all brokers and for this one. Values that are not
-    /// valid, or may not change at run time, are left out and told, so that a bad record in the metadata log stops no
-    /// broker.
+    /// The same file with other values set while brokers run, for all brokers and for this one. Values that
+    /// are not valid, or may not change at run time, are left out and told, so that a bad record in the
+    /// metadata log stops no broker.
     pub fn with_dynamic(&self, cluster: &Values, broker: &Values) -> (Self, Vec<InvalidValue>) {
         let mut ignored = Vec::new();
         let mut keep = |values: &Values, per_broker: bool| -> Values {
@@ -109,7 +111,8 @@ impl Layers {
         }
     }
 
-    /// The value that counts: this setting's, or if that is null, the one it falls back to, in this setting's unit.
+    /// The value that counts: this setting's, or if that is null, the one it falls back to, in this setting's
+    /// unit.
     pub fn effective(&self, setting: &Setting) -> Value {
         match (self.value(setting), setting.fallback) {
             (Value::Null, Some((name, factor))) => match self.effective(table::known(Scope::Broker, name)) {

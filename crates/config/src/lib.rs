@@ -1,8 +1,8 @@
-//! Kafka's settings: one table (`table`), from which all else derives: parsing and validation, layered lookup, typed
-//! snapshots, DescribeConfigs views, checks of changes, and the documentation.
+//! Kafka's settings: one table (`table`), from which all else derives: parsing and validation, layered
+//! lookup, typed snapshots, DescribeConfigs views, checks of changes, and the documentation.
 //!
-//! The way of a value: a file and the command line (`load`) → `Layers` → `BrokerConfig`, `TopicConfig`, `NodeConfig`.
-//! Nothing behind `Layers` ever meets a value that is not valid.
+//! The way of a value: a file and the command line (`load`) → `Layers` → `BrokerConfig`, `TopicConfig`,
+//! `NodeConfig`. Nothing behind `Layers` ever meets a value that is not valid.
 
 mod broker_config;
 mod conflict;

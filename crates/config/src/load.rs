@@ -1,7 +1,7 @@
 //! From a file and a command line to the settings of a node.
 //!
-//! Without `process.roles` a node is broker and controller of its own, on loopback; a file then only adds to that.
-//! All that is wrong is told at once, each with the place it comes from.
+//! Without `process.roles` a node is broker and controller of its own, on loopback; a file then only adds to
+//! that. All errors are reported together, each with its origin.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -225,7 +225,8 @@ pub const DEFAULT_DATA_DIR: &str = "klamm-data";
 /// Where a node of its own listens for clients; its controller listens on the next port.
 const DEFAULT_LISTEN: &str = "127.0.0.1:9092";
 
-/// A node of its own has one replica of everything, and groups that begin at once: nobody starts many members together.
+/// A node of its own has one replica of everything, and groups that begin at once: nobody starts many members
+/// together.
 const SINGLE_NODE: &[(&str, &str)] = &[
     ("process.roles", "broker,controller"),
     ("controller.listener.names", "CONTROLLER"),

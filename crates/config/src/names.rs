@@ -1,4 +1,5 @@
-//! Names in a broker's settings that are not simply in the table: for one listener, for a plugin, gone, mistyped.
+//! Names in a broker's settings that are not simply in the table: for one listener, for a plugin, gone,
+//! mistyped.
 
 use crate::setting::{Scope, Setting, Status};
 use crate::table;
@@ -17,7 +18,8 @@ pub enum Name {
     OfPlugin,
     /// A setting that Kafka had before 4.0.
     Removed,
-    /// None that exists. Where it is nearly one, that was perhaps meant; others are for programs beside the broker.
+    /// None that exists. Where it is nearly one, that was perhaps meant; others are for programs beside the
+    /// broker.
     Unknown(Option<&'static str>),
 }
 

@@ -1,4 +1,5 @@
-//! Who a node is and where it listens: what never changes while it runs, and the checks that Kafka makes at start.
+//! A node's identity and listeners, which never change while it runs, and the checks that Kafka makes at
+//! start.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -189,7 +190,8 @@ impl NodeConfig {
         }
     }
 
-    /// A controller's listener that is not advertised itself, and listens everywhere, is found where the voters say.
+    /// A controller's listener that is not advertised itself, and listens everywhere, is found where the
+    /// voters say.
     fn advertised_controllers(&self, raw: &Raw, advertised: Option<&[Listener]>) -> Vec<Listener> {
         let own = self.voters.iter().find(|voter| voter.id == self.node_id).map(|voter| &voter.address);
         let names = raw.controller_listener_names.iter().flatten().enumerate();
@@ -343,7 +345,8 @@ fn parsed<T: std::str::FromStr>(entries: &[String]) -> Vec<T> {
 struct Protocols(BTreeMap<String, SecurityProtocol>);
 
 impl Protocols {
-    /// Reads the map. Where it is not set and no listener asks for more, controllers' listeners are plaintext.
+    /// Reads the map. Where it is not set and no listener asks for more, controllers' listeners are
+    /// plaintext.
     fn new(layers: &Layers, raw: &Raw) -> Result<Self, Conflict> {
         let mut map = BTreeMap::new();
         for entry in raw.listener_security_protocol_map.split(',').map(str::trim).filter(|e| !e.is_empty()) {

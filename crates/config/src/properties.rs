@@ -1,9 +1,9 @@
 //! Reads `.properties` files exactly as `java.util.Properties` does, and remembers the lines.
 //!
-//! Bytes are ISO 8859-1; other characters are written `\uXXXX`. Unlike Java, a byte-order mark is no part of the first
-//! key, and a file that is marked as UTF-16 is read as that. A line ends in LF, CR or both; a backslash at its end
-//! joins it to the next, whose leading blanks do not count. Comments start with `#` or `!`. A key ends at the first
-//! unescaped `=`, `:` or blank.
+//! Bytes are ISO 8859-1; other characters are written `\uXXXX`. Unlike Java, a byte-order mark is no part of
+//! the first key, and a file that is marked as UTF-16 is read as that. A line ends in LF, CR or both; a
+//! backslash at its end joins it to the next, whose leading blanks do not count. Comments start with `#` or
+//! `!`. A key ends at the first unescaped `=`, `:` or blank.
 
 use std::vec::IntoIter;
 
@@ -37,7 +37,8 @@ pub enum PropertiesError {
     },
 }
 
-/// Reads a file's bytes into its properties, in the file's order; of a key that is there twice, the last counts.
+/// Reads a file's bytes into its properties, in the file's order; of a key that is there twice, the last
+/// counts.
 pub fn parse(bytes: &[u8]) -> Result<Vec<Property>, PropertiesError> {
     let text = text::from_latin_1(bytes);
     parse_text(&text.map_err(|error| PropertiesError::Encoding { reason: error.to_string() })?)
@@ -109,7 +110,8 @@ fn split(line: &str) -> (&str, &str) {
     (&line[..end], value)
 }
 
-/// Resolves escapes; `None` when `\u` lacks its digits. A backslash before any other character just goes away.
+/// Resolves escapes; `None` when `\u` lacks its digits. A backslash before any other character just goes
+/// away.
 fn unescape(text: &str) -> Option<String> {
     let mut units: Vec<u16> = Vec::with_capacity(text.len());
     let mut chars = text.chars();

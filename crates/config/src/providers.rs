@@ -1,9 +1,11 @@
-//! Values that stand elsewhere: `${provider:[path:]key}` in a setting, resolved by Kafka's own three providers.
+//! Values that stand elsewhere: `${provider:[path:]key}` in a setting, resolved by Kafka's own three
+//! providers.
 //!
-//! `config.providers` names them, `config.providers.NAME.class` says what each is, `config.providers.NAME.param.…`
-//! what it may see: `${env:NAME}` is a variable of the environment, `${file:PATH:KEY}` a property in a file,
-//! `${directory:PATH:NAME}` a file's whole content. Kafka leaves a variable that it cannot resolve as it is; here it is
-//! an error, since a node would otherwise keep its data in a folder called `${env:DATA}`.
+//! `config.providers` names them, `config.providers.NAME.class` says what each is,
+//! `config.providers.NAME.param.…` what it may see: `${env:NAME}` is a variable of the environment,
+//! `${file:PATH:KEY}` a property in a file, `${directory:PATH:NAME}` a file's whole content. Kafka leaves a
+//! variable that it cannot resolve as it is; here it is an error, since a node would otherwise keep its data
+//! in a folder called `${env:DATA}`.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

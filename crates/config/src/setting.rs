@@ -1,4 +1,4 @@
-//! What the table says about one setting.
+//! One entry of the table of settings.
 
 use crate::validity::Validity;
 
@@ -137,7 +137,8 @@ pub struct Setting {
     pub shown: Shown,
     /// Broker setting whose value counts when this one has none, and by what that value is multiplied.
     pub fallback: Option<(&'static str, i64)>,
-    /// Of a topic's or group's setting, the broker's setting that applies to those without a value of their own.
+    /// Of a topic's or group's setting, the broker's setting that applies to those without a value of their
+    /// own.
     pub broker_name: Option<&'static str>,
     /// Least value that it may be given while the broker runs, where that is more than a file may say.
     pub run_time_min: Option<i64>,

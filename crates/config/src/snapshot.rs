@@ -1,4 +1,5 @@
-//! Structs of typed values, one field for each setting the code reads, so that reading one costs a field access.
+//! Structs of typed values, one field for each setting the code reads, so that reading one costs a field
+//! access.
 
 /// Declares a struct whose fields are settings: `field: type = "setting",`.
 macro_rules! snapshot {

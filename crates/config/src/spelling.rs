@@ -1,7 +1,7 @@
 //! Names that are nearly right, and what was perhaps meant.
 
-/// The candidate most like `name` with at most `far` characters inserted, removed or replaced. Names come from
-/// outside, so candidates of quite another length cost nothing.
+/// The candidate most like `name` with at most `far` characters inserted, removed or replaced. Names come
+/// from outside, so candidates of quite another length cost nothing.
 pub fn nearest<'c>(name: &str, candidates: impl IntoIterator<Item = &'c str>, far: usize) -> Option<&'c str> {
     let length = name.chars().count();
     candidates

@@ -1,8 +1,8 @@
 //! The one table of settings: everything else in this crate derives from it.
 //!
-//! Each row names type, setting, default, what is valid, when it may change, whether Klamm acts on it, and what it
-//! does. To add a setting, add a row; a setting that Klamm acts on also gets a field in `BrokerConfig`, `TopicConfig`
-//! or `NodeConfig`, and a test holds table and fields together.
+//! Each row names type, setting, default, what is valid, when it may change, whether Klamm acts on it, and
+//! what it does. To add a setting, add a row; a setting that Klamm acts on also gets a field in
+//! `BrokerConfig`, `TopicConfig` or `NodeConfig`, and a test holds table and fields together.
 
 mod group;
 mod groups;

@@ -1,7 +1,8 @@
 //! Text files as people save them: the one place that every text of a user comes through.
 //!
-//! Editors, PowerShell and spreadsheets begin a file with a byte-order mark, or write it in UTF-16. [`TextReader`]
-//! takes the mark away and turns UTF-16 into UTF-8. Bytes without a mark pass through unchanged.
+//! Editors, PowerShell and spreadsheets begin a file with a byte-order mark, or write it in UTF-16.
+//! [`TextReader`] takes the mark away and turns UTF-16 into UTF-8. Bytes without a mark pass through
+//! unchanged.
 
 use std::fs::File;
 use std::io::{self, Read};

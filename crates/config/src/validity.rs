@@ -127,7 +127,8 @@ fn is_duration(text: &str) -> bool {
     duration_ms(text).is_some()
 }
 
-/// The milliseconds of an ISO 8601 duration of days, hours, minutes and seconds, such as `P1DT2H30M0.5S`; `None` if it is none.
+/// The milliseconds of an ISO 8601 duration of days, hours, minutes and seconds, such as `P1DT2H30M0.5S`;
+/// `None` if it is none.
 pub fn duration_ms(text: &str) -> Option<i64> {
     let rest = text.strip_prefix('P')?;
     let (days, time) = match rest.split_once('T') {

@@ -151,7 +151,8 @@ fn java_double(value: f64) -> String {
 
 /// A type that a field of a snapshot may have.
 pub(crate) trait FromValue {
-    /// Turns a checked value into the field's type; only a row whose type does not match its field gets here wrongly.
+    /// Turns a checked value into the field's type; only a row whose type does not match its field gets here
+    /// wrongly.
     fn from_value(value: Value) -> Self;
 }
 

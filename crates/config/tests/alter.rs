@@ -1,15 +1,15 @@
 //! Changes at run time: which are refused, why, and what is written.
 //!
-//! A line of `data/altered.txt` is a change that a Kafka 4.4.0 was asked for, one after the other: type and name of the
-//! resource, operation, setting, value, and `ok` or `refused`.
+//! A line of `data/altered.txt` is a change that a Kafka 4.4.0 was asked for, one after the other: type and
+//! name of the resource, operation, setting, value, and `ok` or `refused`.
 
 use klamm_config::alter::{self, AlterError, Change, Edit, Operation, Resource};
 use klamm_config::{Layers, TopicConfig, Values};
 
 const KAFKA: &str = include_str!("data/altered.txt");
 
-/// Where Klamm differs on purpose: it does not read regular expressions, and leaves what features of the metadata log
-/// forbid to the controller.
+/// Where Klamm differs on purpose: it does not read regular expressions, and leaves what features of the
+/// metadata log forbid to the controller.
 const DIFFERENT: &[(&str, &str)] = &[("min.insync.replicas", "refused"), ("match", "refused")];
 
 #[derive(Default)]

@@ -1,7 +1,7 @@
 //! DescribeConfigs views against those of a Kafka 4.4.0 with the same settings.
 //!
-//! A line of `data/described.txt` is resource, name, value, source, type, `ro` or `rw`, `sens` or `-`, and the synonyms
-//! as `name=value@source;…`.
+//! A line of `data/described.txt` is resource, name, value, source, type, `ro` or `rw`, `sens` or `-`, and
+//! the synonyms as `name=value@source;…`.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
 //! The `.properties` reader against what `java.util.Properties` made of the same bytes.
 //!
-//! A line of `data/properties.txt` is the file's bytes, then either `error` or its properties as `key=value,…`, sorted;
-//! everything in hexadecimal, keys and values in UTF-8.
+//! A line of `data/properties.txt` is the file's bytes, then either `error` or its properties as
+//! `key=value,…`, sorted; everything in hexadecimal, keys and values in UTF-8.
 
 use std::collections::BTreeMap;
 

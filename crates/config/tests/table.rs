@@ -1,7 +1,8 @@
 //! The table against Kafka's own definitions.
 //!
-//! A line of `data/kafka-4.4.0.txt` is scope, name, type, default (`=value`, `<null>` or `<required>`), validator, mode,
-//! whether it is internal, and the broker's name of a topic's or group's setting; read from Kafka 4.4.0's `ConfigDef`s.
+//! A line of `data/kafka-4.4.0.txt` is scope, name, type, default (`=value`, `<null>` or `<required>`),
+//! validator, mode, whether it is internal, and the broker's name of a topic's or group's setting; read from
+//! Kafka 4.4.0's `ConfigDef`s.
 
 use std::collections::BTreeSet;
 

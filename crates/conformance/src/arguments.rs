@@ -10,7 +10,8 @@ use crate::check::Check;
 #[derive(Debug, Parser)]
 #[command(name = "klamm-conformance", max_term_width = 110)]
 pub(crate) struct Arguments {
-    /// A broker that runs already; otherwise Klamm is built and started on a free port, its data in a temporary folder
+    /// A broker that runs already; otherwise Klamm is built and started on a free port, its data in a
+    /// temporary folder
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) bootstrap: Option<String>,
 
@@ -30,8 +31,8 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "NAME", num_args = 1..)]
     pub(crate) only: Vec<String>,
 
-    /// Large amounts: a million records each way with each codec, twenty kills, a million malformed frames, the tests of clients that
-    /// have to be built
+    /// Large amounts: a million records each way with each codec, twenty kills, a million malformed frames,
+    /// the tests of clients that have to be built
     #[arg(long)]
     pub(crate) full: bool,
 
@@ -39,7 +40,8 @@ pub(crate) struct Arguments {
     #[arg(long)]
     pub(crate) list: bool,
 
-    /// Scorecards of earlier runs as JSON, for the checks that are not made now; the first that has a check counts
+    /// Scorecards of earlier runs as JSON, for the checks that are not made now; the first that has a check
+    /// counts
     #[arg(long, value_name = "FILE", num_args = 1..)]
     pub(crate) rest_from: Vec<PathBuf>,
 

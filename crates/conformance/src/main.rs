@@ -1,9 +1,9 @@
 //! Conformance: foreign clients and tools, unmodified, against a broker, with a scorecard.
 //!
-//! The proof that Klamm is what Kafka's users expect comes from software that others wrote for Apache Kafka. It is
-//! fetched from its registries, run, and its output compared with what it must be. Every check is run
-//! against Apache Kafka too (`--kafka-only`), which shows whether the check itself is right; `--beside-kafka` runs both
-//! and shows them side by side. What Kafka does not pass is named in `docs/compatibility.md`.
+//! The proof that Klamm is what Kafka's users expect comes from software that others wrote for Apache Kafka.
+//! It is fetched from its registries, run, and its output compared with what it must be. Every check is run
+//! against Apache Kafka too (`--kafka-only`), which shows whether the check itself is right; `--beside-kafka`
+//! runs both and shows them side by side. What Kafka does not pass is named in `docs/compatibility.md`.
 //!
 //! - `clients` has a file or folder for each client, with one function for each check.
 //! - `peers` fetches and runs foreign software.

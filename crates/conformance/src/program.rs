@@ -51,7 +51,8 @@ pub(crate) fn run(command: &mut Command, input: &[u8], limit: Duration) -> io::R
     Ok(read.output(end))
 }
 
-/// The same without input, and with something to do again and again until the program ends. Its failure ends the program too.
+/// The same without input, and with something to do again and again until the program ends. Its failure ends
+/// the program too.
 pub(crate) fn run_beside(
     command: &mut Command,
     limit: Duration,

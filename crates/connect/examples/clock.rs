@@ -1,4 +1,5 @@
-//! A worker with a connector of its own. Its arguments are worker settings: `clock bootstrap.servers=broker:9092`.
+//! A worker with a connector of its own. Its arguments are worker settings:
+//! `clock bootstrap.servers=broker:9092`.
 
 use std::time::Duration;
 

@@ -1,7 +1,8 @@
 //! Kafka clients for the worker itself and for its connectors.
 //!
-//! The worker's clients take its unprefixed settings. A connector's clients take the worker's `producer.`, `consumer.` and
-//! `admin.` settings and the connector's `*.override.` settings, and never the worker's own credentials.
+//! The worker's clients take its unprefixed settings. A connector's clients take the worker's `producer.`,
+//! `consumer.` and `admin.` settings and the connector's `*.override.` settings, and never the worker's own
+//! credentials.
 
 use std::ops::Deref;
 
@@ -121,7 +122,8 @@ impl Clients<'_> {
     }
 }
 
-/// Creates a topic unless it exists. Without a replication factor it gets three replicas, or one on each broker.
+/// Creates a topic unless it exists. Without a replication factor it gets three replicas, or one on each
+/// broker.
 pub(crate) async fn ensure_topic(admin: &Admin, mut topic: NewTopic) -> Result<(), Error> {
     let failed = format!("Unable to create topic(s) '{}'", topic.name);
     let described = admin.describe_topics([topic.name.clone()]).await.context(&failed)?;

@@ -21,8 +21,8 @@ pub struct NewConnector {
 }
 
 impl NewConnector {
-    /// Reads properties, a JSON object of settings, or the body of `POST /connectors`. Without a name, the connector is
-    /// named after the file.
+    /// Reads properties, a JSON object of settings, or the body of `POST /connectors`. Without a name, the
+    /// connector is named after the file.
     pub fn read(path: &Path) -> Result<Self, Error> {
         let failed = || format!("Cannot read {}", path.display());
         let bytes = fs::read(path).context(failed())?;

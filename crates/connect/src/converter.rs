@@ -24,7 +24,8 @@ pub trait ConverterPlugin: Converter + Sized {
 
 /// Changes records one at a time, or drops them.
 pub trait Transform: Send + Sync + 'static {
-    /// The record that takes the place of this one; `None` drops it. `offset` is its offset if it comes from a topic.
+    /// The record that takes the place of this one; `None` drops it. `offset` is its offset if it comes from
+    /// a topic.
     fn apply(&self, record: Record, offset: Option<i64>) -> Result<Option<Record>, Error>;
 }
 

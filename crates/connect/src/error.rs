@@ -1,7 +1,8 @@
 //! Errors of connectors, converters and transforms.
 //!
-//! An error has the name of the Java exception that Kafka Connect would throw, because dead-letter headers, statuses and
-//! tools that read them contain it. What decides is only whether an error [`is_retriable`](Error::is_retriable).
+//! An error has the name of the Java exception that Kafka Connect would throw, because dead-letter headers,
+//! statuses and tools that read them contain it. What decides is only whether an error
+//! [`is_retriable`](Error::is_retriable).
 
 use std::fmt;
 
@@ -25,8 +26,8 @@ impl Error {
         Self::of_class(CONNECT, message)
     }
 
-    /// Something does not work now and may work soon: a sink's `put` is called again with the same records, a source's
-    /// `poll` is called again.
+    /// Something does not work now and may work soon: a sink's `put` is called again with the same records, a
+    /// source's `poll` is called again.
     pub fn retriable(message: impl Into<String>) -> Self {
         Self::of_class(RETRIABLE, message)
     }

@@ -1,7 +1,7 @@
 //! Kafka Connect without a JVM: its runtime, and the API that connectors are written against.
 //!
-//! A connector is two small types. The connector decides how its work is divided among tasks, and a task moves records.
-//! This program is a worker with a source of its own, which brings a tick every second:
+//! A connector is two small types. The connector decides how its work is divided among tasks, and a task
+//! moves records. This program is a worker with a source of its own, which brings a tick every second:
 //!
 //! ```no_run
 #![doc = include_str!("../examples/clock.rs")]
@@ -9,8 +9,9 @@
 //!
 //! A sink is written the same way with [`SinkConnector`] and [`SinkTask`].
 //!
-//! Inside a worker, `rest` checks requests with `validation` and writes them to the config topic (`store`). The `group` assigns
-//! connectors and tasks to workers, and the `herder` keeps a `runner` going for each one that is assigned here.
+//! Inside a worker, `rest` checks requests with `validation` and writes them to the config topic (`store`).
+//! The `group` assigns connectors and tasks to workers, and the `herder` keeps a `runner` going for each one
+//! that is assigned here.
 
 pub mod config;
 pub mod data;

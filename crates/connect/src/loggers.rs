@@ -1,7 +1,7 @@
 //! Log levels by logger name, as `/admin/loggers` shows and changes them.
 //!
-//! A logger is a Rust module path with dots (`klamm_connect.runner`). Kafka's package names stand for the modules that do
-//! the same work.
+//! A logger is a Rust module path with dots (`klamm_connect.runner`). Kafka's package names stand for the
+//! modules that do the same work.
 
 use std::collections::BTreeMap;
 

@@ -67,8 +67,9 @@ impl SourceRecord {
         self
     }
 
-    /// The same with the place in the source from which to go on after this record. Connect stores it once the record is
-    /// in its topic; the next start of the task finds it with [`SourceTaskContext::offset`](crate::SourceTaskContext).
+    /// The same with the place in the source from which to go on after this record. Connect stores it once
+    /// the record is in its topic; the next start of the task finds it with
+    /// [`SourceTaskContext::offset`](crate::SourceTaskContext).
     #[must_use]
     pub fn at(mut self, partition: Map, offset: Map) -> Self {
         self.source_partition = partition;

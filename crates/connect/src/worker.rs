@@ -18,7 +18,8 @@ use crate::{Error, NewConnector, Plugins, runner, validation};
 
 /// Runs a distributed worker with these plug-ins until SIGINT or SIGTERM.
 ///
-/// `settings` are those of a Kafka Connect worker. With none, it serves 127.0.0.1:8083 and uses a broker on 127.0.0.1:9092.
+/// `settings` are those of a Kafka Connect worker. With none, it serves 127.0.0.1:8083 and uses a broker on
+/// 127.0.0.1:9092.
 pub async fn run(settings: Settings, plugins: Plugins) -> Result<(), Error> {
     let worker = Worker::distributed(settings, plugins).await?;
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
@@ -55,7 +56,8 @@ pub struct Progress {
 }
 
 impl Worker {
-    /// Starts a worker that shares the connectors of its `group.id` with others. Returns once it has joined the group.
+    /// Starts a worker that shares the connectors of its `group.id` with others. Returns once it has joined
+    /// the group.
     pub async fn distributed(settings: Settings, plugins: Plugins) -> Result<Self, Error> {
         let mut worker = Box::pin(Self::start(WorkerSettings::new(&settings, false)?, plugins)).await?;
         let mut membership = Membership::new(Arc::clone(&worker.herder))?;
@@ -102,7 +104,8 @@ impl Worker {
         self.admin_url.as_deref()
     }
 
-    /// Has `set_filter` called with directives in the syntax of `RUST_LOG` when `/admin/loggers` changes a level.
+    /// Has `set_filter` called with directives in the syntax of `RUST_LOG` when `/admin/loggers` changes a
+    /// level.
     pub fn on_log_levels(&self, set_filter: impl Fn(&str) + Send + 'static) {
         self.herder.loggers.lock().set_filter = Some(Box::new(set_filter));
     }
@@ -122,7 +125,8 @@ impl Worker {
         }
     }
 
-    /// Creates connectors on a standalone worker or on the leader. None is created unless the settings of all are valid.
+    /// Creates connectors on a standalone worker or on the leader. None is created unless the settings of all
+    /// are valid.
     pub async fn create_connectors(&self, connectors: &[NewConnector]) -> Result<(), Error> {
         for is_trial in [true, false] {
             for NewConnector { name, settings, initial_state } in connectors {

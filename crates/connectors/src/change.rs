@@ -81,7 +81,8 @@ impl<'r> Typed<'r> {
         Self { schema: self.schema.and_then(Schema::value_schema), value }
     }
 
-    /// Returns the value in a form that needs no schema: dates and times that are numbers become ISO 8601 text.
+    /// Returns the value in a form that needs no schema: dates and times that are numbers become ISO 8601
+    /// text.
     pub(crate) fn readable(self) -> Value {
         let Some(schema) = self.schema else { return self.value.clone() };
         match (self.value, self.fields()) {

@@ -1,6 +1,7 @@
 //! Connectors that run a shell command: its output lines become records, or records become its input lines.
 //!
-//! The sink runs the command once for each batch, because only an exit status says that the lines were processed.
+//! The sink runs the command once for each batch, because only an exit status says that the lines were
+//! processed.
 
 use std::process::Stdio;
 use std::time::Duration;

@@ -6,8 +6,9 @@
 //! assert!(plugins.connector("exec-source").is_none());
 //! ```
 //!
-//! A source is a plain loop that sends batches (`source.rs`). A sink writes one batch durably, and `sink.rs` adds retries
-//! and the dead-letter queue. Only the object sink buffers and keeps offsets itself. `docs/connectors.md` is the manual.
+//! A source is a plain loop that sends batches (`source.rs`). A sink writes one batch durably, and `sink.rs`
+//! adds retries and the dead-letter queue. Only the object sink buffers and keeps offsets itself.
+//! `docs/connectors.md` is the manual.
 
 // The modules for types and connections serve several optional connectors.
 #![cfg_attr(not(feature = "all"), allow(dead_code))]
@@ -61,7 +62,8 @@ pub fn plugins() -> Plugins {
 
 /// Returns the connectors that run shell commands.
 ///
-/// With them, every client of the REST API can run programs as the worker's user. Add them only if the operator asks.
+/// With them, every client of the REST API can run programs as the worker's user. Add them only if the
+/// operator asks.
 pub fn exec_plugins() -> Vec<Plugin> {
     vec![
         Plugin::source::<Source<exec::ExecSource>>("exec-source"),
@@ -69,7 +71,8 @@ pub fn exec_plugins() -> Vec<Plugin> {
     ]
 }
 
-/// Reports settings that are valid one by one but that `build` refuses, under the first one that the error names.
+/// Reports settings that are valid one by one but that `build` refuses, under the first one that the error
+/// names.
 fn validate<T>(
     definition: ConfigDef,
     settings: &Settings,

@@ -20,7 +20,8 @@ pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
 /// The longest pause between two retries of a sink.
 pub(crate) const BACKOFF_MAX: Duration = Duration::from_secs(30);
-/// Fields of one struct in an Avro or Parquet file, beyond which records with other fields go into another file.
+/// Fields of one struct in an Avro or Parquet file, beyond which records with other fields go into another
+/// file.
 pub(crate) const MERGED_FIELDS_MAX: usize = 1000;
 /// The silence after which TCP probes a peer, so that a snapshot does not wait for hours on a dead server.
 pub(crate) const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);

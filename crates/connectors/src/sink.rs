@@ -1,6 +1,7 @@
 //! Runs a [`Writer`] as a sink connector, with batches, retries and the dead-letter queue.
 //!
-//! An offset is committed only if the records before it are durable or were reported. The kind of an error decides:
+//! An offset is committed only if the records before it are durable or were reported. The kind of an error
+//! decides:
 //!
 //! | Error | Consequence |
 //! |---|---|
@@ -80,8 +81,9 @@ pub(crate) struct WriterTask<W> {
     retries: u32,
     /// The progress of a `put` that failed halfway. A retry skips these records.
     written: Offsets,
-    /// A final error halfway through a `put`, with the first offsets that are not written. The next `put` returns it, so
-    /// that the records before it can be committed. Otherwise each restart of the task would write them again.
+    /// A final error halfway through a `put`, with the first offsets that are not written. The next `put`
+    /// returns it, so that the records before it can be committed. Otherwise each restart of the task would
+    /// write them again.
     failure: Option<(Error, Offsets)>,
 }
 

@@ -1,7 +1,8 @@
 //! Runs a [`Reader`] as a source connector with one task.
 //!
-//! The worker may cancel a `poll` at any time. A reader therefore runs in a tokio task of its own and hands its batches
-//! over through a bounded channel. It learns of progress by counts, since the worker acknowledges records in order.
+//! The worker may cancel a `poll` at any time. A reader therefore runs in a tokio task of its own and hands
+//! its batches over through a bounded channel. It learns of progress by counts, since the worker acknowledges
+//! records in order.
 
 use std::marker::PhantomData;
 use std::time::Duration;

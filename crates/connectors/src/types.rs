@@ -153,7 +153,8 @@ impl Kind {
     }
 }
 
-/// Returns the ISO 8601 text of a date, time or timestamp that is stored as a number; `None` for other values.
+/// Returns the ISO 8601 text of a date, time or timestamp that is stored as a number; `None` for other
+/// values.
 pub(crate) fn time_text(schema: &Schema, value: &Value) -> Option<String> {
     schema.name().and(value.as_i64())?;
     let kind = Kind::of_schema(schema);
@@ -165,7 +166,8 @@ pub(crate) fn time_text(schema: &Schema, value: &Value) -> Option<String> {
     })
 }
 
-/// Prints a date, with its time and `zone` if there is one. Years before 1 are written as PostgreSQL reads them.
+/// Prints a date, with its time and `zone` if there is one. Years before 1 are written as PostgreSQL reads
+/// them.
 pub(crate) fn moment_text(us: i64, zone: Option<&str>) -> String {
     if us >= INFINITY_US || us <= MINUS_INFINITY_US {
         return if us > 0 { "infinity" } else { "-infinity" }.to_owned();

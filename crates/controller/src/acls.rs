@@ -1,4 +1,4 @@
-//! CreateAcls and DeleteAcls. Who may, the caller has checked.
+//! CreateAcls and DeleteAcls. The caller has authorized the request.
 
 use core::net::IpAddr;
 use std::collections::BTreeSet;

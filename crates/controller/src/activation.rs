@@ -1,4 +1,4 @@
-//! What a controller writes first when it takes the lead.
+//! The records that a controller writes when it becomes active.
 
 use klamm_metadata::configs::ConfigResourceType;
 use klamm_metadata::{MetadataImage, MetadataRecord};
@@ -9,11 +9,11 @@ use klamm_protocol::messages::{
 /// Name of the metadata transaction around the first records.
 const TRANSACTION_NAME: &str = "Bootstrap records";
 
-/// Records that a controller appends when it takes the lead at `image`, `in_transaction` saying whether the log ends inside a metadata
-/// transaction (KIP-868), which is then aborted.
+/// Records that a controller appends when it takes the lead at `image`, `in_transaction` saying whether the
+/// log ends inside a metadata transaction (KIP-868), which is then aborted.
 ///
-/// A log without metadata yet gets `bootstrap`, the records of the formatting snapshot, in one transaction, with the cluster-wide
-/// `min.insync.replicas` that eligible leader replicas count on (KIP-966).
+/// A log without metadata yet gets `bootstrap`, the records of the formatting snapshot, in one transaction,
+/// with the cluster-wide `min.insync.replicas` that eligible leader replicas count on (KIP-966).
 pub fn bootstrap_records(
     image: &MetadataImage,
     in_transaction: bool,

@@ -1,4 +1,5 @@
-//! AlterPartition: a leader proposes its in-sync replicas, and must have seen the partition as it is (KIP-497, KIP-704, KIP-903).
+//! AlterPartition: a leader proposes its in-sync replicas, and must have seen the partition as it is
+//! (KIP-497, KIP-704, KIP-903).
 
 use klamm_metadata::partition::{LeaderRecoveryState, NO_LEADER_CHANGE, Partition};
 use klamm_metadata::{MetadataRecord, Topic, TopicIdPartition};

@@ -145,7 +145,8 @@ impl Controller {
         Ok(())
     }
 
-    /// Every finalized feature must be within what the broker supports; features it does not name it supports at level 0 only.
+    /// Every finalized feature must be within what the broker supports; features it does not name it supports
+    /// at level 0 only.
     fn check_features(&self, features: &[Feature<'_>]) -> Result<(), Refusal> {
         if !features.iter().any(|feature| feature.name == MetadataVersion::FEATURE_NAME) {
             let message = "the broker does not say which levels of metadata.version it supports";
@@ -170,7 +171,8 @@ impl Controller {
         }
     }
 
-    /// What the broker's previous incarnation left in ISRs is not to be relied on, and if it may have crashed, nor is its log.
+    /// What the broker's previous incarnation left in ISRs is not to be relied on, and if it may have
+    /// crashed, nor is its log.
     fn forget_incarnation(&self, broker_id: i32, is_clean: bool, records: &mut Records) {
         if self.image.features.eligible_leader_replicas_enabled() && !is_clean {
             let event = BrokerEvent::CrashedUnclean(broker_id);
@@ -181,8 +183,8 @@ impl Controller {
         }
     }
 
-    /// Notes a broker's sign of life. The driver calls it with each heartbeat, before [`Self::heartbeat`]; it is no record because it only
-    /// matters to this controller.
+    /// Notes a broker's sign of life. The driver calls it with each heartbeat, before [`Self::heartbeat`]; it
+    /// is no record because it only matters to this controller.
     pub fn touch(&mut self, now_ms: i64, request: &BrokerHeartbeatRequest) {
         let last_offset = self.image.provenance.last_offset;
         let leaving = self
@@ -200,8 +202,8 @@ impl Controller {
         }
     }
 
-    /// Answers a heartbeat: fences and unfences the broker, moves leaders away from one that wants to stop, and takes note of directories
-    /// that failed or were cordoned.
+    /// Answers a heartbeat: fences and unfences the broker, moves leaders away from one that wants to stop,
+    /// and takes note of directories that failed or were cordoned.
     pub fn heartbeat(&self, request: &BrokerHeartbeatRequest) -> Decision<BrokerHeartbeatResponse> {
         match self.try_heartbeat(request) {
             Ok(decision) => decision,
@@ -327,21 +329,24 @@ impl Controller {
         records.push(registration_change(broker, |change| change.log_dirs = online));
     }
 
-    /// A broker whose session is over and that is not fenced yet. The driver fences it with [`Self::fence_overdue`].
+    /// A broker whose session is over and that is not fenced yet. The driver fences it with
+    /// [`Self::fence_overdue`].
     pub fn overdue_broker(&self, now_ms: i64) -> Option<i32> {
         let overdue = |id: i32| !self.has_valid_session(id, now_ms);
         let mut unfenced = self.image.cluster.brokers().filter(|broker| !broker.fenced);
         unfenced.find(|broker| overdue(broker.id)).map(|broker| broker.id)
     }
 
-    /// The first millisecond at which a broker is overdue, if none is heard of before; none where no unfenced broker is registered.
+    /// The first millisecond at which a broker is overdue, if none is heard of before; none where no unfenced
+    /// broker is registered.
     pub fn next_session_end_ms(&self) -> Option<i64> {
         let is_unfenced = |id: i32| self.image.cluster.broker(id).is_some_and(|broker| !broker.fenced);
         let unfenced = self.heartbeats.iter().filter(|&(id, _)| is_unfenced(id));
         unfenced.map(|(_, session)| session.contact_ms + self.config.session_timeout_ms + 1).min()
     }
 
-    /// Fences a broker that has not been heard of. One broker at a time: the next sees what became of the first.
+    /// Fences a broker that has not been heard of. One broker at a time: the next sees what became of the
+    /// first.
     pub fn fence_overdue(&self, broker_id: i32) -> Decision<()> {
         let mut records = Vec::new();
         if let Some(broker) = self.image.cluster.broker(broker_id).filter(|broker| !broker.fenced) {
@@ -355,7 +360,8 @@ impl Controller {
         session.is_some_and(|session| now_ms <= session.contact_ms + self.config.session_timeout_ms)
     }
 
-    /// Notes that the connection of a broker's heartbeats has ended. Until it speaks again, a new incarnation may take its place at once.
+    /// Notes that the connection of a broker's heartbeats has ended. Until it speaks again, a new incarnation
+    /// may take its place at once.
     pub fn lose_contact(&mut self, broker_id: i32, broker_epoch: i64) {
         let session = self.heartbeats.get_mut(broker_id);
         if let Some(session) = session.filter(|session| session.epoch == broker_epoch) {
@@ -363,7 +369,8 @@ impl Controller {
         }
     }
 
-    /// Fences a broker whose process is known to be gone, whatever is left of its session. A later incarnation is not concerned.
+    /// Fences a broker whose process is known to be gone, whatever is left of its session. A later
+    /// incarnation is not concerned.
     pub fn fence_gone(&self, broker_id: i32, broker_epoch: i64) -> Decision<()> {
         let registered = self.image.cluster.broker(broker_id);
         match registered.filter(|broker| broker.epoch == broker_epoch) {

@@ -1,4 +1,4 @@
-//! AlterClientQuotas. Who may, the caller has checked.
+//! AlterClientQuotas. The caller has authorized the request.
 
 use core::net::IpAddr;
 use std::collections::{BTreeMap, BTreeSet};

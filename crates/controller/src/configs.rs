@@ -25,11 +25,13 @@ const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";
 /// Longest value that old versions of the protocol can carry.
 const VALUE_LEN_MAX: usize = i16::MAX as usize;
 
-/// The rules of settings that the controller does not know itself: what is valid, what is a list, what holds where nothing is set.
+/// The rules of settings that the controller does not know itself: what is valid, what is a list, what holds
+/// where nothing is set.
 pub trait ConfigRules: Send + Sync {
-    /// Checks changes to what is `stored` for the resource; the message says what is wrong. Names that are stored and do not change are not
-    /// in the way, even if nobody knows them any more. Where a broker has checked its settings against its own file (`by_broker`), only names
-    /// and single values are looked at again.
+    /// Checks changes to what is `stored` for the resource; the message says what is wrong. Names that are
+    /// stored and do not change are not in the way, even if nobody knows them any more. Where a broker has
+    /// checked its settings against its own file (`by_broker`), only names and single values are looked at
+    /// again.
     fn validate(
         &self,
         stored: &ConfigsImage,
@@ -44,7 +46,8 @@ pub trait ConfigRules: Send + Sync {
     /// What holds where no dynamic setting does: from this node's file, or the built-in default.
     fn static_value(&self, kind: ConfigResourceType, name: &str) -> Option<String>;
 
-    /// All settings of a topic with these overrides, and where each comes from; for the response to CreateTopics.
+    /// All settings of a topic with these overrides, and where each comes from; for the response to
+    /// CreateTopics.
     fn effective_topic_configs(
         &self,
         overrides: &BTreeMap<Arc<str>, Arc<str>>,
@@ -83,7 +86,8 @@ enum Operation {
 }
 
 impl Controller {
-    /// Replaces all settings of each resource: what is not named is removed. `forwarded` says whether a broker has checked the request.
+    /// Replaces all settings of each resource: what is not named is removed. `forwarded` says whether a
+    /// broker has checked the request.
     pub fn alter_configs(
         &self,
         request: &AlterConfigsRequest<'_>,
@@ -113,7 +117,8 @@ impl Controller {
         self.finish_alteration(records, request.validate_only, response)
     }
 
-    /// Sets, removes, appends to and subtracts from settings one by one. `forwarded` says whether a broker has checked the request.
+    /// Sets, removes, appends to and subtracts from settings one by one. `forwarded` says whether a broker
+    /// has checked the request.
     pub fn incremental_alter_configs(
         &self,
         request: &IncrementalAlterConfigsRequest<'_>,
@@ -206,8 +211,9 @@ impl Controller {
         Ok(Some(operation.on_list(&current, value).into()))
     }
 
-    /// Checks what the resource would be set to, and yields the records that change something. A broker's settings are written even where they
-    /// are the same: it may have to read a file again that they name (KAFKA-14136).
+    /// Checks what the resource would be set to, and yields the records that change something. A broker's
+    /// settings are written even where they are the same: it may have to read a file again that they name
+    /// (KAFKA-14136).
     pub(crate) fn config_records(
         &self,
         resource: &ConfigResource,
@@ -261,7 +267,8 @@ impl Controller {
         }
     }
 
-    /// Only the broker knows its directories' paths: a request that did not come through it may take entries away, not add any (KIP-1066).
+    /// Only the broker knows its directories' paths: a request that did not come through it may take entries
+    /// away, not add any (KIP-1066).
     fn check_cordoning(
         &self,
         resource: &ConfigResource,
@@ -314,8 +321,9 @@ impl Controller {
         }
     }
 
-    /// Changing `min.insync.replicas` changes what "eligible" means, so what was remembered under the old value is forgotten (KIP-966), but
-    /// where nobody leads: nothing is committed there, so it stays true, and without it nobody could be elected any more.
+    /// Changing `min.insync.replicas` changes what "eligible" means, so what was remembered under the old
+    /// value is forgotten (KIP-966), but where nobody leads: nothing is committed there, so it stays true,
+    /// and without it nobody could be elected any more.
     pub(crate) fn clear_elr_records(&self, records: &[MetadataRecord<'_>]) -> Records {
         if !self.image.features.eligible_leader_replicas_enabled() {
             return Vec::new();

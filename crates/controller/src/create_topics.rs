@@ -1,4 +1,5 @@
-//! CreateTopics: names, numbers or assignments, and settings checked for each topic by itself; what is wrong with one does not stop the others.
+//! CreateTopics: names, numbers or assignments, and settings are checked for each topic. An invalid topic
+//! does not stop the others.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Delegation tokens: created, renewed and expired. Who may log in to do so, and whether tokens are
-//! enabled at all, the caller has checked; what belongs to whom is decided here.
+//! Delegation tokens: created, renewed and expired. The caller has checked that tokens are enabled and that
+//! the session may manage them. Owners and renewers are checked here.
 
 use std::sync::Arc;
 

@@ -12,8 +12,9 @@ use crate::refusal::{Refusal, error_fields};
 use crate::state::{Controller, Decision};
 
 impl Controller {
-    /// Notes the directories of a broker's replicas. A replica in a directory that has failed leaves its ISR. One that was in a directory
-    /// which the broker has no more is another now, most likely empty: it is not eligible to lead for what the lost one held.
+    /// Notes the directories of a broker's replicas. A replica in a directory that has failed leaves its ISR.
+    /// One that was in a directory which the broker has no more is another now, most likely empty: it is not
+    /// eligible to lead for what the lost one held.
     pub fn assign_replicas_to_dirs(
         &self,
         request: &AssignReplicasToDirsRequest,

@@ -1,4 +1,5 @@
-//! Leader elections: asked for, and made by the controller itself to balance leaders or to bring partitions back.
+//! Leader elections: asked for, and made by the controller itself to balance leaders or to bring partitions
+//! back.
 
 use klamm_metadata::partition::{LeaderRecoveryState, Partition};
 use klamm_metadata::{MetadataRecord, Topic, TopicIdPartition};
@@ -117,8 +118,8 @@ impl Controller {
         !self.index.imbalanced().is_empty()
     }
 
-    /// Moves leaders back to their preferred replicas, as many as one step may; `auto.leader.rebalance.enable` asks for it now and then. The
-    /// response says whether there may be more.
+    /// Moves leaders back to their preferred replicas, as many as one step may;
+    /// `auto.leader.rebalance.enable` asks for it now and then. The response says whether there may be more.
     pub fn balance_leaders(&self) -> Decision<bool> {
         let imbalanced = self.index.imbalanced();
         let elections = imbalanced.iter().filter_map(|&id| {
@@ -128,7 +129,8 @@ impl Controller {
         self.at_most_one_step(elections)
     }
 
-    /// Elects any live replica for partitions without leader whose topic allows it. The response says whether there may be more.
+    /// Elects any live replica for partitions without leader whose topic allows it. The response says whether
+    /// there may be more.
     pub fn elect_unclean_leaders(&self) -> Decision<bool> {
         let leaderless = self.index.leaderless();
         let elections = leaderless.iter().filter_map(|&id| {

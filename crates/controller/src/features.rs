@@ -181,7 +181,8 @@ impl Controller {
             })
     }
 
-    /// Eligible leader replicas need one `min.insync.replicas` for all brokers: the cluster gets it, single brokers lose theirs.
+    /// Eligible leader replicas need one `min.insync.replicas` for all brokers: the cluster gets it, single
+    /// brokers lose theirs.
     fn elr_safety_records(&self) -> Vec<MetadataRecord<'static>> {
         const NAME: &str = "min.insync.replicas";
         let mut records = Vec::new();

@@ -1,4 +1,5 @@
-//! When brokers were last heard of. Not in the log: a new controller grants each broker a whole session first.
+//! When brokers were last heard of. Not in the log: a new controller grants each broker a whole session
+//! first.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,8 @@ pub(crate) struct Session {
     pub(crate) epoch: i64,
     /// Last contact, or when this controller took over, in milliseconds.
     pub(crate) contact_ms: i64,
-    /// Whether the broker is known to live: it spoke to this controller, and was neither fenced nor lost sight of since.
+    /// Whether the broker is known to live: it spoke to this controller, and was neither fenced nor lost
+    /// sight of since.
     pub(crate) is_alive: bool,
     /// How far the broker has replayed the metadata log, −1 before it said.
     pub(crate) metadata_offset: i64,
@@ -24,7 +26,8 @@ pub(crate) struct Heartbeats {
 }
 
 impl Heartbeats {
-    /// Starts a session afresh. A broker that this controller only knows from the log may not be there any more.
+    /// Starts a session afresh. A broker that this controller only knows from the log may not be there any
+    /// more.
     pub(crate) fn begin(&mut self, broker_id: i32, epoch: i64, now_ms: i64, is_alive: bool) {
         let (metadata_offset, shutdown_offset) = (-1, None);
         let session = Session { epoch, contact_ms: now_ms, is_alive, metadata_offset, shutdown_offset };

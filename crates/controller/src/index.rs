@@ -1,4 +1,5 @@
-//! Which partitions a broker or a directory is concerned with, so that no decision has to look at all of them.
+//! Which partitions a broker or a directory is concerned with, so that no decision has to look at all of
+//! them.
 
 use std::collections::{BTreeMap, BTreeSet};
 

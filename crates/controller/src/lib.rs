@@ -1,19 +1,20 @@
 //! Decisions on cluster metadata: requests in, records and a response out.
 //!
-//! The controller is event-sourced. A decision is a method of [`Controller`] that takes `&self` and changes nothing: its
-//! [`Decision::records`] do, once they are in the log and given to [`Controller::apply`]. Replaying the log gives every replica the same
-//! state through the same `apply`.
+//! The controller is event-sourced. A decision is a method of [`Controller`] that takes `&self` and changes
+//! nothing: its [`Decision::records`] do, once they are in the log and given to [`Controller::apply`].
+//! Replaying the log gives every replica the same state through the same `apply`.
 //!
 //! The driver's order, for each request:
-//! 1. decide; 2. append the records to the log in one batch; 3. `apply` each record with its offset, so that the next decision sees it;
+//! 1. decide; 2. append the records to the log in one batch; 3. `apply` each record with its offset, so that
+//!    the next decision sees it;
 //! 4. flush, commit; 5. only then answer with the response.
 //!
-//! A controller lives as long as its node leads: whoever loses the lead drops it, with what was not committed, and whoever takes the lead
-//! makes one from the committed image. When brokers were last heard of is the one thing that is not in the log ([`Controller::touch`],
-//! [`Controller::overdue_broker`]).
+//! A controller lives as long as its node leads. A node that loses the lead drops it with its uncommitted
+//! records; a new leader builds one from the committed image. When brokers were last heard of is the one
+//! thing that is not in the log ([`Controller::touch`], [`Controller::overdue_broker`]).
 //!
-//! Invariants: records of a decision always apply to the state it was made on; nothing here reads a clock or draws a random number of its
-//! own; iteration order, and so every record, is the same for the same inputs.
+//! Invariants: records of a decision always apply to the state it was made on; nothing here reads a clock or
+//! draws a random number of its own; iteration order, and so every record, is the same for the same inputs.
 
 mod acls;
 mod activation;

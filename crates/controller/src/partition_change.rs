@@ -1,5 +1,6 @@
-//! One change of one partition: completes a reassignment that can be completed, keeps eligible leader replicas, elects a leader where one is
-//! needed, and says all of it in a single PartitionChangeRecord, or in none where nothing changes.
+//! One change of one partition: completes a reassignment that can be completed, keeps eligible leader
+//! replicas, elects a leader where one is needed, and says all of it in a single PartitionChangeRecord, or in
+//! none where nothing changes.
 
 use std::collections::BTreeSet;
 
@@ -105,7 +106,8 @@ impl<'a> PartitionChange<'a> {
         (record != unchanged).then_some(record)
     }
 
-    /// A reassignment completes once all new replicas are in sync, and if it removes more than it adds, all that stay.
+    /// A reassignment completes once all new replicas are in sync, and if it removes more than it adds, all
+    /// that stay.
     fn complete_reassignment(&mut self) {
         if self.removing.is_empty() && self.adding.is_empty() {
             return;
@@ -126,8 +128,8 @@ impl<'a> PartitionChange<'a> {
         self.adding.clear();
     }
 
-    /// Those that leave an ISR which is too small stay eligible: every committed record reached them. Who is no replica any more is not
-    /// eligible, because its log is deleted: it would come back without one.
+    /// Those that leave an ISR which is too small stay eligible: every committed record reached them. Who is
+    /// no replica any more is not eligible, because its log is deleted: it would come back without one.
     fn remember_eligible_leaders(&mut self) {
         if !self.rules.elr_enabled {
             return;
@@ -298,7 +300,8 @@ mod tests {
         }
     }
 
-    /// What a change makes of a partition: leader, ISR, ELR, last known ELR, leader epoch; the record is merged as replay would.
+    /// What a change makes of a partition: leader, ISR, ELR, last known ELR, leader epoch; the record is
+    /// merged as replay would.
     type Outcome = Option<(i32, Vec<i32>, Vec<i32>, Vec<i32>, i32)>;
 
     fn change(

@@ -1,7 +1,9 @@
-//! Which brokers hold a new partition: striped over racks, then over the brokers of each rack, live brokers first.
+//! Which brokers hold a new partition: striped over racks, then over the brokers of each rack, live brokers
+//! first.
 //!
-//! Each partition starts at the next rack, and each round over a rack starts at its next broker, so that leaders and followers spread
-//! evenly; where it starts, and the order after all brokers have led once, are random.
+//! Each partition starts at the next rack, and each round over a rack starts at its next broker, so that
+//! leaders and followers spread evenly; where it starts, and the order after all brokers have led once, are
+//! random.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! Moving replicas to other brokers (KIP-455): started, cancelled and listed here; completed by the ISR change that makes it possible.
+//! Moving replicas to other brokers (KIP-455): started, cancelled and listed here; completed by the ISR
+//! change that makes it possible.
 
 use std::collections::BTreeSet;
 
@@ -77,9 +78,10 @@ impl Controller {
         }
     }
 
-    /// Those to leave stay behind the target until all of it is in sync. Where another reassignment is running, what it has added and
-    /// the new target has as well is still being added, and what the new target does not have is to leave like any other: Kafka's
-    /// controller keeps counting it among those to wait for when nothing else is added, and never ends.
+    /// Those to leave stay behind the target until all of it is in sync. Where another reassignment is
+    /// running, what it has added and the new target has as well is still being added, and what the new
+    /// target does not have is to leave like any other: Kafka's controller keeps counting it among those to
+    /// wait for when nothing else is added, and never ends.
     fn start_reassignment(
         &self,
         topic: &Topic,
@@ -117,7 +119,8 @@ impl Controller {
         let mut isr = without_added(&partition.isr);
         let unclean_enabled = self.unclean_election_enabled(topic);
         if isr.is_empty() {
-            // Only replicas that the reassignment added are in sync: going back would lose what only they hold.
+            // Only replicas that the reassignment added are in sync: going back would lose what only they
+            // hold.
             let first = replicas.first().copied().filter(|_| unclean_enabled);
             isr.push(first.ok_or_else(|| {
                 let message = "going back would need an unclean leader election";

@@ -1,4 +1,5 @@
-//! Things that one request names more than once. Which of the two was meant nobody can tell, so nothing is done for either.
+//! Things that one request names more than once. Such a request is ambiguous, so neither entry is carried
+//! out.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};

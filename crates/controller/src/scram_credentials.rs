@@ -1,5 +1,5 @@
-//! AlterUserScramCredentials. A user is altered at most once in a request. Who may, the caller has
-//! checked.
+//! AlterUserScramCredentials. A user is altered at most once in a request. The caller has authorized the
+//! request.
 
 use std::collections::BTreeMap;
 

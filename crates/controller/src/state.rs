@@ -39,7 +39,8 @@ pub struct ControllerConfig {
 
 /// What a decision may not know by itself.
 pub struct Step<'a> {
-    /// The time in milliseconds, on the clock that the sessions of brokers are measured by: one that is never set.
+    /// The time in milliseconds, on the clock that the sessions of brokers are measured by: one that is never
+    /// set.
     pub now_ms: i64,
     /// The offset the decision's first record will get.
     pub next_offset: i64,
@@ -79,7 +80,8 @@ impl<R> Decision<R> {
 }
 
 impl Step<'_> {
-    /// A random id of version 4 whose text does not begin with a dash, which command lines would take for a flag.
+    /// A random id of version 4 whose text does not begin with a dash, which command lines would take for a
+    /// flag.
     pub(crate) fn random_id(&mut self) -> Uuid {
         loop {
             let bits = u128::from((self.random)()) << 64 | u128::from((self.random)());
@@ -141,7 +143,8 @@ impl Controller {
         self.config.quorum_node_ids = node_ids;
     }
 
-    /// Applies a record. An error leaves the state as it was; the log then holds what this software cannot follow, and the node has to stop.
+    /// Applies a record. An error leaves the state as it was; the log then holds what this software cannot
+    /// follow, and the node has to stop.
     pub fn apply(&mut self, appended: Appended, record: &MetadataRecord<'_>) -> Result<(), ApplyError> {
         let before = self.image.clone();
         let mut delta = MetadataDelta::default();

@@ -1,12 +1,13 @@
-//! The bounds of this crate that nobody can set, and what happens at each.
+//! The fixed bounds of this crate, each with its effect.
 
-/// A new member whose JoinGroup waits longer than this is dropped with UNKNOWN_MEMBER_ID, because its connection may
-/// be gone without a sign: it learns its member id only with the answer, so it cannot heartbeat before.
+/// A new member whose JoinGroup waits longer than this is dropped with UNKNOWN_MEMBER_ID, because its
+/// connection may be gone without a sign: it learns its member id only with the answer, so it cannot
+/// heartbeat before.
 pub(crate) const NEW_MEMBER_JOIN_TIMEOUT_MS: i64 = 5 * 60 * 1_000;
 
-/// One slice of a background scan (expired offsets, deleted topics) stops after this many bytes of record keys; the
-/// next slice goes on where it stopped. It keeps every append far below `max.message.bytes` and every hold of the
-/// shard's lock short.
+/// One slice of a background scan (expired offsets, deleted topics) stops after this many bytes of record
+/// keys; the next slice goes on where it stopped. It keeps every append far below `max.message.bytes` and
+/// every hold of the shard's lock short.
 pub(crate) const SCAN_SLICE_BYTES_MAX: usize = 256 * 1024;
 
 /// One slice of a background scan looks at no more than this many groups.
@@ -27,8 +28,8 @@ pub(crate) const PATTERN_REPEAT_MAX: u32 = 1_000;
 /// Topics are matched with the regular expressions of a group this often at most.
 pub(crate) const REGEX_REFRESH_MIN_INTERVAL_MS: i64 = 10_000;
 
-/// A member whose deadline has passed and that could not be taken out, because the log did not take it, is tried again
-/// after this long.
+/// A member whose deadline has passed and that could not be taken out, because the log did not take it, is
+/// tried again after this long.
 pub(crate) const FENCE_RETRY_MS: i64 = 500;
 
 /// No more than this many share partitions change with one write that nobody asked for.
@@ -37,8 +38,8 @@ pub(crate) const SHARE_STATES_WRITTEN_MAX: usize = 1_000;
 /// The snapshots of such a write hold no more batches of records than this, and those of one share partition.
 pub(crate) const SHARE_RECORDS_WRITTEN_MAX: usize = 10_000;
 
-/// Markers that a partition's leader did not take, and completions that could not be written, are tried again after
-/// this long.
+/// Markers that a partition's leader did not take, and completions that could not be written, are tried again
+/// after this long.
 pub(crate) const TRANSACTION_RETRY_MS: i64 = 100;
 
 /// The markers of no more than this many transactions are handed out at a time.

@@ -1,7 +1,8 @@
 //! The cluster's metadata as the groups of a shard see it: topics to assign, and settings of their own.
 //!
-//! A group remembers the hash of the topics it subscribes to, and has to notice when that changes. Hashing everything
-//! with every heartbeat would cost too much, so [`ClusterView::changes`] counts the images that could matter at all.
+//! A group remembers the hash of the topics it subscribes to, and has to notice when that changes. Hashing
+//! everything with every heartbeat would cost too much, so [`ClusterView::changes`] counts the images that
+//! could matter at all.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -96,8 +97,8 @@ impl ClusterView {
         self.image.configs.get(&ConfigResource::all_brokers(), name)
     }
 
-    /// The hash over those of `names` that exist, as Kafka keeps it in the records of a group. The names have to come
-    /// in order.
+    /// The hash over those of `names` that exist, as Kafka keeps it in the records of a group. The names have
+    /// to come in order.
     pub(crate) fn hash_of<'n>(&mut self, names: impl Iterator<Item = &'n str>) -> i64 {
         let mut hashes = Vec::new();
         for name in names {
@@ -119,7 +120,8 @@ impl ClusterView {
         hash
     }
 
-    /// A topic as Kafka's hash stream sees it: numbers in little endian, text as UTF-16 units and then their count.
+    /// A topic as Kafka's hash stream sees it: numbers in little endian, text as UTF-16 units and then their
+    /// count.
     fn hashed_bytes(&self, topic: &Topic) -> Vec<u8> {
         let (high, low) = topic.id.0.split_at(8);
         let mut bytes = vec![TOPIC_HASH_MAGIC];
@@ -154,7 +156,8 @@ mod tests {
 
     use super::*;
 
-    /// The cluster in which the golden records of `__consumer_offsets` were written, as far as it goes into the hash.
+    /// The cluster in which the golden records of `__consumer_offsets` were written, as far as it goes into
+    /// the hash.
     fn golden_image() -> (MetadataImage, MetadataDelta) {
         let golden = Uuid::from_u128(0xb033_fcff_988f_47d7_88eb_ff43_1387_f239);
         let second = Uuid::from_u128(0xb0ff_ea61_2d73_45dd_8a01_766d_f606_c440);

@@ -1,5 +1,5 @@
-//! The bytes that members of classic consumer groups exchange through the coordinator, for when it has to understand them: an
-//! int16 version, then the fields of that version.
+//! The bytes that members of classic consumer groups exchange through the coordinator, for when it has to
+//! understand them: an int16 version, then the fields of that version.
 
 use std::collections::BTreeMap;
 

@@ -1,11 +1,13 @@
 //! The coordinators: of consumer groups with the offsets they commit, and of transactions.
 //!
-//! Everything about a group lives in one partition of `__consumer_offsets`, which [`partition_for`] names; a [`Shard`] is
-//! the machine of one such partition. It does no I/O and has no clock and no randomness: requests, time and random
-//! bits go in; answers and records come out. Its head says how it is driven and what it promises.
+//! Everything about a group lives in one partition of `__consumer_offsets`, which [`partition_for`] names; a
+//! [`Shard`] is the machine of one such partition. It does no I/O and has no clock and no randomness:
+//! requests, time and random bits go in; answers and records come out. Its head says how it is driven and
+//! what it promises.
 //!
 //! - `classic`: groups whose members elect a leader that assigns.
-//! - `consumer`: consumer groups for which the coordinator assigns, with the help of [`assignor`] and [`re2`].
+//! - `consumer`: consumer groups for which the coordinator assigns, with the help of [`assignor`] and
+//!   [`re2`].
 //! - `streams`: streams groups, to which the coordinator assigns tasks.
 //! - `offsets`: committed offsets.
 //! - `share`: share groups.

@@ -2,9 +2,9 @@
 
 /// The partition of `__consumer_offsets` that holds everything about `group_id`.
 ///
-/// Kafka takes the absolute value of Java's `String.hashCode` (over UTF-16 units) modulo the number of partitions;
-/// the one hash without an absolute value counts as 0. Every broker and every tool must agree on it, so it never
-/// changes. `partition_count` must be positive.
+/// Kafka takes the absolute value of Java's `String.hashCode` (over UTF-16 units) modulo the number of
+/// partitions; the one hash without an absolute value counts as 0. Every broker and every tool must agree on
+/// it, so it never changes. `partition_count` must be positive.
 #[must_use]
 pub fn partition_for(group_id: &str, partition_count: i32) -> i32 {
     debug_assert!(partition_count > 0, "a topic has at least one partition");

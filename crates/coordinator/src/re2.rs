@@ -1,8 +1,9 @@
 //! Regular expressions over topic names, in the syntax of RE2 (Kafka uses RE2/J).
 //!
-//! A pattern is read by the rules of RE2 and written anew for the `regex` crate, whose syntax is close to it and means
-//! the same where both know a construct. What only one of them knows is refused here, or written out. Like RE2, the
-//! `regex` crate matches in linear time, and it bounds the size of what it compiles.
+//! A pattern is read by the rules of RE2 and written anew for the `regex` crate, whose syntax is close to it
+//! and means the same where both know a construct. Syntax that only one of them knows is refused or
+//! translated here. Like RE2, the `regex` crate matches in linear time, and it bounds the size of what it
+//! compiles.
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -424,7 +425,8 @@ impl<'p> Translation<'p> {
     }
 }
 
-/// A character that stands for itself wherever it is put. Surrogates are none, so every one has a number to write.
+/// A character that stands for itself wherever it is put. Surrogates are none, so every one has a number to
+/// write.
 fn push_char(output: &mut String, literal: char) {
     if literal.is_ascii_alphanumeric() {
         output.push(literal);

@@ -1,4 +1,4 @@
-//! What an operator may set about groups and offsets.
+//! Settings of groups and offsets.
 
 use crate::assignor::ConsumerAssignor;
 
@@ -9,13 +9,15 @@ pub struct GroupSettings {
     pub group_min_session_timeout_ms: i32,
     /// `group.max.session.timeout.ms`: longer session timeouts are refused.
     pub group_max_session_timeout_ms: i32,
-    /// `group.initial.rebalance.delay.ms`: how long the first rebalance of an empty group waits for more members.
+    /// `group.initial.rebalance.delay.ms`: how long the first rebalance of an empty group waits for more
+    /// members.
     pub group_initial_rebalance_delay_ms: i32,
     /// `group.max.size`: the most members of one classic group.
     pub group_max_size: usize,
     /// `offset.metadata.max.bytes`: the longest metadata string of a committed offset, in UTF-16 units.
     pub offset_metadata_max_bytes: usize,
-    /// `offsets.retention.minutes`, in milliseconds: how long the offsets of a group without members are kept.
+    /// `offsets.retention.minutes`, in milliseconds: how long the offsets of a group without members are
+    /// kept.
     pub offsets_retention_ms: i64,
     /// `offsets.retention.check.interval.ms`: how often expired offsets are looked for.
     pub offsets_retention_check_interval_ms: i64,
@@ -40,7 +42,8 @@ pub struct ShareGroupSettings {
     pub assignment_interval_ms: Ranged,
     /// `max.size`: the most members of a group.
     pub max_size: usize,
-    /// `initialize.retry.interval.ms`: after how long a partition's state is initialised again if nothing was heard of it.
+    /// `initialize.retry.interval.ms`: after how long a partition's state is initialised again if nothing was
+    /// heard of it.
     pub initialize_retry_interval_ms: i64,
 }
 
@@ -71,7 +74,8 @@ pub struct ConsumerGroupSettings {
     pub assignors: Vec<ConsumerAssignor>,
     /// `migration.policy`.
     pub migration_policy: MigrationPolicy,
-    /// `regex.refresh.interval.ms`: how often topics are matched with regular expressions when no topics are new.
+    /// `regex.refresh.interval.ms`: how often topics are matched with regular expressions when no topics are
+    /// new.
     pub regex_refresh_interval_ms: i64,
 }
 
@@ -110,8 +114,8 @@ pub struct Ranged {
 }
 
 impl Ranged {
-    /// The value for a group that sets `text` itself. One that was allowed when it was set and is no longer is moved into
-    /// the range.
+    /// The value for a group that sets `text` itself. One that was allowed when it was set and is no longer
+    /// is moved into the range.
     #[must_use]
     pub fn with_override(self, text: Option<&str>) -> i32 {
         let own = text.and_then(|text| text.trim().parse::<i32>().ok());

@@ -1,4 +1,4 @@
-//! What goes into a shard with every request, and what comes out of it.
+//! The inputs and outputs of a shard's step.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -61,7 +61,8 @@ pub enum Response {
     LeaveGroup(LeaveGroupResponse<'static>),
     /// To `offset_commit`.
     OffsetCommit(OffsetCommitResponse<'static>),
-    /// To `offset_fetch`: one group of a request that may name many. Its `error_code` speaks for all partitions.
+    /// To `offset_fetch`: one group of a request that may name many. Its `error_code` speaks for all
+    /// partitions.
     OffsetFetch(OffsetFetchResponseGroup<'static>),
     /// To `offset_delete`.
     OffsetDelete(OffsetDeleteResponse<'static>),
@@ -92,8 +93,8 @@ pub struct Step<'a> {
     /// May leave at once: everything they tell is committed, or needs no commit.
     pub answers: Vec<Answer>,
     /// Must be appended to the shard's partition before its next input, and handed back with
-    /// [`Shard::appended`](crate::Shard::appended) or [`Shard::append_failed`](crate::Shard::append_failed). The
-    /// answers that depend on it come out of [`Shard::committed`](crate::Shard::committed).
+    /// [`Shard::appended`](crate::Shard::appended) or [`Shard::append_failed`](crate::Shard::append_failed).
+    /// The answers that depend on it come out of [`Shard::committed`](crate::Shard::committed).
     pub write: Option<Write<'a>>,
 }
 
@@ -122,7 +123,8 @@ pub enum TransactionalBatch {
 }
 
 impl Write<'_> {
-    /// What the batch has to say of a transaction. `None` for records that count as soon as they are committed.
+    /// What the batch has to say of a transaction. `None` for records that count as soon as they are
+    /// committed.
     #[must_use]
     pub fn transactional_batch(&self) -> Option<TransactionalBatch> {
         match &self.completion {
@@ -143,18 +145,21 @@ pub(crate) enum Completion {
     Transactional { batch: TransactionalBatch, answer: Answer },
     /// A background scan goes on; if the append fails, it comes back to these groups later.
     Scan { groups: Vec<Arc<str>> },
-    /// The join that made the group goes on by itself; if the write fails, it is answered with the error, and the empty group
-    /// that gave way is back.
+    /// The join that made the group goes on by itself; if the write fails, it is answered with the error, and
+    /// the empty group that gave way is back.
     NewGroup { group_id: Arc<str>, request: RequestId, replaced: Option<Box<ConsumerGroup>> },
-    /// The leader's sync is answered, and with it everybody's: the group is stable. If the write fails, it rebalances.
+    /// The leader's sync is answered, and with it everybody's: the group is stable. If the write fails, it
+    /// rebalances.
     Assignment { group_id: Arc<str>, request: RequestId, assignments: BTreeMap<Arc<str>, Vec<u8>> },
     /// The join of the restarted static member is answered; if the write fails, the old member comes back.
     StaticReplacement(Box<StaticReplacement>),
-    /// A classic member of a consumer group has joined: its answer leaves, and it has a while to fetch its assignment.
+    /// A classic member of a consumer group has joined: its answer leaves, and it has a while to fetch its
+    /// assignment.
     JoinedConsumerGroup { group_id: Arc<str>, member_id: Arc<str>, answer: Answer },
     /// A streams group has its first member: the answer leaves, and the assignment waits for more.
     OpenedStreamsGroup { group_id: Arc<str>, delay_ms: i64, answer: Answer },
-    /// This classic group takes the place of a consumer group; then the answer leaves, if somebody waits for it.
+    /// This classic group takes the place of a consumer group; then the answer leaves, if somebody waits for
+    /// it.
     Downgrade { group: Box<ClassicGroup>, rebalances: bool, answer: Option<Answer> },
 }
 
@@ -254,8 +259,8 @@ pub(crate) fn coordinator_error(error: ErrorCode) -> ErrorCode {
     }
 }
 
-/// Consumers do not expect COORDINATOR_NOT_AVAILABLE from OffsetFetch and would give up; NOT_COORDINATOR makes them
-/// look the coordinator up and try again.
+/// Consumers do not expect COORDINATOR_NOT_AVAILABLE from OffsetFetch and would give up; NOT_COORDINATOR
+/// makes them look the coordinator up and try again.
 fn fetch_error(error: ErrorCode) -> ErrorCode {
     if error == ErrorCode::COORDINATOR_NOT_AVAILABLE { ErrorCode::NOT_COORDINATOR } else { error }
 }

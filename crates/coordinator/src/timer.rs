@@ -1,12 +1,13 @@
 //! Deadlines that move often and rarely pass.
 //!
-//! A heartbeat moves a deadline thousands of times before it ever passes, so moving must cost next to nothing. The
-//! deadline itself lives in a [`Timer`] beside the thing it guards; the queue holds one entry for it, at a time that is
-//! never later than the deadline. Moving a deadline further away only writes the field. When an entry comes due, its
-//! owner says whether the deadline passed, has moved (the entry goes back in), or is gone (the entry is dropped).
+//! A heartbeat moves a deadline thousands of times before it ever passes, so moving must cost next to
+//! nothing. The deadline itself lives in a [`Timer`] beside the thing it guards; the queue holds one entry
+//! for it, at a time that is never later than the deadline. Moving a deadline further away only writes the
+//! field. When an entry comes due, its owner says whether the deadline passed, has moved (the entry goes back
+//! in), or is gone (the entry is dropped).
 //!
-//! Invariant: for every armed [`Timer`] the queue holds exactly one entry with its sequence number, queued at or
-//! before its deadline. Entries come out by time, then in the order in which they went in.
+//! Invariant: for every armed [`Timer`] the queue holds exactly one entry with its sequence number, queued at
+//! or before its deadline. Entries come out by time, then in the order in which they went in.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -87,8 +88,8 @@ impl TimerQueue {
         self.entries.pop().map(|Reverse(entry)| entry)
     }
 
-    /// Whether the timer that `entry` was queued for has passed at `now_ms`; disarms it if so. If its deadline moved
-    /// away meanwhile, it is queued again.
+    /// Whether the timer that `entry` was queued for has passed at `now_ms`; disarms it if so. If its
+    /// deadline moved away meanwhile, it is queued again.
     pub(crate) fn is_due(&mut self, timer: &mut Option<Timer>, entry: &DueEntry, now_ms: i64) -> bool {
         let Some(armed) = timer.as_ref().filter(|armed| armed.sequence == entry.sequence) else {
             return false;

@@ -1,4 +1,5 @@
-//! The hands of one input: what it may touch besides the group it is about, and what it leaves behind.
+//! The context of one input: the state that it may change besides its group, and the outputs that it
+//! collects.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! The real disk without its syncs. A test's data need not survive a power loss, and syncs would be most of a start.
+//! The real disk without its syncs. A test's data need not survive a power loss, and syncs would be most of a
+//! start.
 
 use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;

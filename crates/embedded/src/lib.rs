@@ -5,8 +5,8 @@
 //! assert!(broker.bootstrap_servers().starts_with("127.0.0.1:"));
 //! ```
 //!
-//! It is the real broker on threads of its own, with a temporary folder and a free port, so it works with any client and any
-//! runtime. Dropping the value ends the threads and removes the folder.
+//! It is the real broker on threads of its own, with a temporary folder and a free port, so it works with any
+//! client and any runtime. Dropping the value ends the threads and removes the folder.
 
 mod disk;
 mod node;

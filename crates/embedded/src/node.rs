@@ -1,4 +1,5 @@
-//! One node on threads of its own. The caller blocks on plain channels, so it may or may not be inside a runtime.
+//! One node on threads of its own. The caller blocks on plain channels, so it may or may not be inside a
+//! runtime.
 
 use std::path::Path;
 use std::sync::{Arc, mpsc};
@@ -17,8 +18,8 @@ use crate::Error;
 /// For a start or a stop, on a very busy machine.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// A port that stays ours while its node is down. A socket that is bound and does not listen keeps the system from giving the
-/// port to a parallel test, and still lets the node listen on it.
+/// A port that stays ours while its node is down. A socket that is bound and does not listen keeps the system
+/// from giving the port to a parallel test, and still lets the node listen on it.
 pub(crate) struct Port {
     pub(crate) number: u16,
     _reservation: TcpSocket,

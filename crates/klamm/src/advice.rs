@@ -1,4 +1,4 @@
-//! What to tell a person whom the cluster has refused something, or who could not reach it.
+//! Advice for the user when the cluster refuses a request or cannot be reached.
 
 use klamm_client::{AdminError, ConnectError, Outcomes, Refusal, RequestError};
 use klamm_protocol::ErrorCode;

@@ -1,4 +1,4 @@
-//! The command line as a whole: what `klamm` alone prints, and the options every command has.
+//! The command line as a whole: the list of commands, and the options that all of them have.
 
 use clap::{ArgAction, Parser, Subcommand};
 

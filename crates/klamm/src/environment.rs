@@ -11,8 +11,8 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use crate::failure::{Context, Failure};
 use crate::logging;
 
-/// Raises the limit of open files to the most that this process may have, as a JVM does. Shells and systemd set 1024, which a
-/// thousand connections use up.
+/// Raises the limit of open files to the most that this process may have, as a JVM does. Shells and systemd
+/// set 1024, which a thousand connections use up.
 pub(crate) fn raise_open_files_limit() {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     if current != maximum

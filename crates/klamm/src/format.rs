@@ -75,7 +75,8 @@ pub(crate) struct Format {
     #[arg(short, long, value_name = "NAME=LEVEL", value_parser = feature_level)]
     feature: Vec<(String, i16)>,
 
-    /// A SCRAM user that the cluster begins with, as 'SCRAM-SHA-256=[name=admin,password=secret]'; @FILE reads one from each line
+    /// A SCRAM user that the cluster begins with, as 'SCRAM-SHA-256=[name=admin,password=secret]'; @FILE
+    /// reads one from each line
     #[arg(short = 'S', long, value_name = "USER")]
     add_scram: Vec<String>,
 

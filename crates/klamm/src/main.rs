@@ -1,8 +1,8 @@
 //! `klamm`: the broker and its tools in one binary.
 //!
-//! This file only wires. A subcommand is the file or folder of its name; what it knows of clusters it has from
-//! `klamm-client`, of files from `klamm-log`, of settings from `klamm-config`. Whatever turns input into records, records into output
-//! or facts into a plan is a pure function with a table of cases beside it.
+//! This file only wires. A subcommand is the file or folder of its name. It reaches clusters through
+//! `klamm-client`, files through `klamm-log`, and settings through `klamm-config`. Parsing, formatting and
+//! planning are pure functions, each with a table of cases beside it.
 
 mod acl;
 mod advice;

@@ -1,5 +1,5 @@
-//! Text of users and other programs on a terminal: control characters are shown, not sent, since they would colour the
-//! screen, rename the window, or make two lines of one name.
+//! Text of users and other programs on a terminal: control characters are shown, not sent, since they would
+//! colour the screen, rename the window, or make two lines of one name.
 
 use std::borrow::Cow;
 use std::fmt::Write;

@@ -1,5 +1,5 @@
-//! One line on standard error that says how far long work is, for a person who watches: only where standard error
-//! is a terminal, and nothing that the work prints or reads goes through the same terminal.
+//! One line on standard error that says how far long work is, for a person who watches: only where standard
+//! error is a terminal, and nothing that the work prints or reads goes through the same terminal.
 
 use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, Instant};

@@ -52,7 +52,8 @@ impl QuotaCommand {
 /// Set quotas
 #[derive(Args, Debug)]
 pub(crate) struct Set {
-    /// producer_byte_rate, consumer_byte_rate, request_percentage or controller_mutation_rate; for addresses connection_creation_rate
+    /// producer_byte_rate, consumer_byte_rate, request_percentage or controller_mutation_rate; for addresses
+    /// connection_creation_rate
     #[arg(required = true, value_name = "NAME=VALUE", value_parser = quota)]
     quotas: Vec<(&'static str, f64)>,
 

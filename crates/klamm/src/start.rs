@@ -48,7 +48,8 @@ pub(crate) struct Start {
     #[arg(short, long, value_name = "HOST:PORT")]
     listen: Option<String>,
 
-    /// Stop as soon as standard input is closed, which it is when the process that holds its other end has ended
+    /// Stop as soon as standard input is closed, which it is when the process that holds its other end has
+    /// ended
     #[arg(long, hide = true)]
     stop_with_stdin: bool,
 }

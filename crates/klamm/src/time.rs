@@ -1,4 +1,5 @@
-//! Times and durations as arguments and in output. Times are milliseconds since 1970-01-01T00:00 UTC, as Kafka's.
+//! Times and durations as arguments and in output. Times are milliseconds since 1970-01-01T00:00 UTC, as
+//! Kafka's.
 //!
 //! A datetime without a zone is taken as UTC: the same command line means the same records on every machine.
 
@@ -36,8 +37,8 @@ pub(crate) fn parse_time(text: &str, now_ms: i64) -> Result<i64, String> {
     }
 }
 
-/// An ISO-8601 date or datetime in milliseconds, `None` where it is none: `YYYY-MM-DD`, then optionally `T` (or a
-/// blank) and `hh:mm[:ss[.fraction]]`, then optionally `Z` or `±hh:mm`.
+/// An ISO-8601 date or datetime in milliseconds, `None` where it is none: `YYYY-MM-DD`, then optionally `T`
+/// (or a blank) and `hh:mm[:ss[.fraction]]`, then optionally `Z` or `±hh:mm`.
 pub(crate) fn parse_datetime(text: &str) -> Option<i64> {
     let (date, time) = match text.find(['T', ' ']) {
         Some(at) => (&text[..at], &text[at + 1..]),
@@ -98,7 +99,8 @@ fn digits(text: &str, count: usize) -> Option<i64> {
     if right { text.parse().ok() } else { None }
 }
 
-/// A duration in milliseconds: units `ms s m h d w`, also several as `1h30m`, or ISO-8601 as `PT1H30M` or `P1DT2H`.
+/// A duration in milliseconds: units `ms s m h d w`, also several as `1h30m`, or ISO-8601 as `PT1H30M` or
+/// `P1DT2H`.
 pub(crate) fn parse_duration(text: &str) -> Result<i64, String> {
     let parsed = match text.strip_prefix('P') {
         Some(iso) => parse_iso_duration(iso),
@@ -174,8 +176,8 @@ fn days_in_month(year: i64, month: i64) -> i64 {
     }
 }
 
-/// Days since 1970-01-01 in the proleptic Gregorian calendar. Counts in eras of 400 years that begin in March, so that
-/// the leap day is the last of its year.
+/// Days since 1970-01-01 in the proleptic Gregorian calendar. Counts in eras of 400 years that begin in
+/// March, so that the leap day is the last of its year.
 fn days_from_civil(year: i64, month: i64, day: i64) -> i64 {
     let year = if month <= 2 { year - 1 } else { year };
     let era = year.div_euclid(400);

@@ -40,7 +40,8 @@ impl Counts {
     }
 }
 
-/// The value of a setting as a broker takes it: `7d` of `retention.ms` as `604800000`. Anything else stays as it is.
+/// The value of a setting as a broker takes it: `7d` of `retention.ms` as `604800000`. Anything else stays as
+/// it is.
 pub(crate) fn without_unit(scope: Scope, name: &str, value: &str) -> String {
     let is_number = table::find(scope, name)
         .is_none_or(|setting| matches!(setting.kind, Kind::Short | Kind::Int | Kind::Long));

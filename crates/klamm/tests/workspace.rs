@@ -66,7 +66,8 @@ const NOT_IN_MACHINES: &[&str] = &[
     "println!",
 ];
 
-/// How a map is walked from end to end. The order of a `HashMap` differs from run to run, and so would outputs.
+/// How a map is walked from end to end. The order of a `HashMap` differs from run to run, and so would
+/// outputs.
 const WALKS: &[&str] = &[
     ".iter()",
     ".iter_mut()",

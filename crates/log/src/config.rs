@@ -1,6 +1,8 @@
-//! The settings of one log. The broker fills them from a topic's configuration and may replace them at any time.
+//! The settings of one log. The broker fills them from a topic's configuration and may replace them at any
+//! time.
 
-/// Settings of a log; shared by the partitions of a topic. Times are in milliseconds, −1 stands for "no limit".
+/// Settings of a log; shared by the partitions of a topic. Times are in milliseconds, −1 stands for "no
+/// limit".
 #[derive(Clone, Debug, PartialEq)]
 pub struct LogConfig {
     /// `segment.bytes`: a segment is rolled before it would grow beyond this.

@@ -1,8 +1,8 @@
 //! Reading single files of a partition's folder, for tools that show them. Nothing here changes a file.
 //!
-//! A file is opened with [`Disk::open`] and [`Access::Read`](crate::disk::Access::Read); [`parse_file_name`](crate::parse_file_name)
-//! tells which function reads it. Log files and the metadata log's snapshots are walked with [`Batches`] (verifying) or
-//! [`Headers`] (skipping bodies).
+//! A file is opened with [`Disk::open`] and [`Access::Read`](crate::disk::Access::Read);
+//! [`parse_file_name`](crate::parse_file_name) tells which function reads it. Log files and the metadata
+//! log's snapshots are walked with [`Batches`] (verifying) or [`Headers`] (skipping bodies).
 
 use std::path::Path;
 

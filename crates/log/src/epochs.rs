@@ -1,7 +1,7 @@
 //! Which leader epoch wrote from which offset on (KIP-101, KIP-279), kept in `leader-epoch-checkpoint`.
 //!
-//! Epochs and start offsets both ascend strictly. The checkpoint may lag behind by epochs whose first batch is
-//! above the recovery point: recovery finds those again in the batches. It never lags behind a truncation.
+//! Epochs and start offsets both ascend strictly. The checkpoint may lag behind by epochs whose first batch
+//! is above the recovery point: recovery finds those again in the batches. It never lags behind a truncation.
 
 use std::path::Path;
 
@@ -83,7 +83,8 @@ impl LeaderEpochs {
         self.entries.first().copied()
     }
 
-    /// Notes that `epoch` begins at `start_offset`. Entries that contradict it, from a history that was cut off, go.
+    /// Notes that `epoch` begins at `start_offset`. Entries that contradict it, from a history that was cut
+    /// off, go.
     pub(crate) fn assign(&mut self, epoch: i32, start_offset: i64) {
         if epoch < 0
             || self.latest().is_some_and(|last| last.epoch == epoch && last.start_offset <= start_offset)

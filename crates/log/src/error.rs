@@ -32,15 +32,16 @@ impl StorageError {
         Self::new(operation, path, io::Error::new(io::ErrorKind::InvalidData, what.into()))
     }
 
-    /// Whether the volume had no room for a write: a state that passes, unlike a broken disk. A sync that finds no room is not
-    /// meant: by then what was written before may be lost, as after any other failed sync.
+    /// Whether the volume had no room for a write: a state that passes, unlike a broken disk. A sync that
+    /// finds no room is not meant: by then what was written before may be lost, as after any other failed
+    /// sync.
     pub fn is_full(&self) -> bool {
         self.operation != SYNC
             && matches!(self.source.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
     }
 
-    /// Whether the process has no file descriptor left, or the machine no memory: a state that passes, unlike a broken disk. A sync
-    /// that runs out of memory is not meant, as above.
+    /// Whether the process has no file descriptor left, or the machine no memory: a state that passes, unlike
+    /// a broken disk. A sync that runs out of memory is not meant, as above.
     pub fn is_shortage(&self) -> bool {
         let is_memory = Errno::from_io_error(&self.source) == Some(Errno::NOMEM);
         is_shortage(&self.source) && !(is_memory && self.operation == SYNC)

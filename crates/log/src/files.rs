@@ -1,7 +1,7 @@
 //! A partition's folder and its files.
 //!
-//! A file is opened on first use, and closed when too many are open. A [`FileHandle`] keeps its descriptor alive, so closing never
-//! disturbs a reader or writer. Getting the handle of an open file takes no lock.
+//! A file is opened on first use, and closed when too many are open. A [`FileHandle`] keeps its descriptor
+//! alive, so closing never disturbs a reader or writer. Getting the handle of an open file takes no lock.
 
 use std::fmt;
 use std::ops::Deref;
@@ -93,8 +93,8 @@ impl Home {
         self.topic_id_unsynced.store(true, Ordering::Release);
     }
 
-    /// Makes the topic's id durable; nothing to do mostly. Records must never be in a folder without it: nobody could tell whose
-    /// they are once another topic has the name.
+    /// Makes the topic's id durable; nothing to do mostly. Records must never be in a folder without it:
+    /// nobody could tell whose they are once another topic has the name.
     pub(crate) fn sync_topic_id(&self) -> Result<(), StorageError> {
         if !self.topic_id_unsynced.load(Ordering::Acquire) {
             return Ok(());
@@ -297,8 +297,8 @@ impl SegmentFile {
         result.inspect_err(|_| self.note_change())
     }
 
-    /// Closes the file until it is needed again, after a sync if this process wrote to it; whether that was so. Whoever syncs it
-    /// next is told if that failed.
+    /// Closes the file until it is needed again, after a sync if this process wrote to it; whether that was
+    /// so. Whoever syncs it next is told if that failed.
     pub(crate) fn retire(self: &Arc<Self>) -> bool {
         let is_written = self.is_written.load(Ordering::Acquire);
         if is_written && let Err(error) = self.sync() {

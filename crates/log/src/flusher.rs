@@ -1,8 +1,8 @@
 //! Flushes on behalf of those who must not block.
 //!
-//! Who needs a flush registers the log, an offset and what to call afterwards, and goes on. Helper threads run
-//! [`Flusher::work`]; a simulation calls [`Flusher::run_pending`] instead. All that register for a log while it is being flushed
-//! share its next flush: one sync for all of them.
+//! A caller registers the log, an offset and a callback, and does not wait. Helper threads run
+//! [`Flusher::work`]; a simulation calls [`Flusher::run_pending`] instead. All that register for a log while
+//! it is being flushed share its next flush: one sync for all of them.
 
 use std::collections::{HashMap, VecDeque};
 use std::fmt;
@@ -13,8 +13,8 @@ use parking_lot::{Condvar, Mutex};
 use crate::error::StorageError;
 use crate::log::Log;
 
-/// Called once when a flush is done, with the log's recovery point, on the thread that flushed. It must not block: it
-/// wakes a task or sends a message.
+/// Called once when a flush is done, with the log's recovery point, on the thread that flushed. It must not
+/// block: it wakes a task or sends a message.
 pub type FlushDone = Box<dyn FnOnce(Result<i64, StorageError>) + Send>;
 
 /// Logs that wait for a flush, and who waits for it.
@@ -45,7 +45,8 @@ impl Flusher {
         Self::default()
     }
 
-    /// Asks for everything below `offset` to be durable. Never blocks. When that is so already, `done` is called at once.
+    /// Asks for everything below `offset` to be durable. Never blocks. When that is so already, `done` is
+    /// called at once.
     pub fn register(&self, log: &Arc<Log>, offset: i64, done: FlushDone) {
         let recovery_point = log.recovery_point();
         if recovery_point >= offset {

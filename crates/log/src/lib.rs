@@ -1,10 +1,11 @@
 //! The partition log on disk.
 //!
-//! [`LogDirs`] is a node's log directories, a [`Log`] is one partition in one of them. Everything goes through the
-//! [`disk`] seam, has Kafka's file formats, and takes the time from its caller.
+//! [`LogDirs`] is a node's log directories, a [`Log`] is one partition in one of them. Everything goes
+//! through the [`disk`] seam, has Kafka's file formats, and takes the time from its caller.
 //!
 //! Three rules run through the crate:
-//! - positions and offsets, not cursors: files are read and written at given places, so readers share them freely;
+//! - positions and offsets, not cursors: files are read and written at given places, so readers share them
+//!   freely;
 //! - what a reader may see is published after it is written, and never changes below that;
 //! - the log file is the truth: indexes, snapshots and checkpoints can be made again from it.
 

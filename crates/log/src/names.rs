@@ -57,7 +57,8 @@ impl FolderKind {
     }
 }
 
-/// The name of a partition's folder. `unique` tells folders of the same partition apart; [`FolderKind::Current`] has none.
+/// The name of a partition's folder. `unique` tells folders of the same partition apart;
+/// [`FolderKind::Current`] has none.
 pub fn folder_name(partition: &TopicPartition, kind: FolderKind, unique: u128) -> String {
     if kind == FolderKind::Current {
         return partition.to_string();

@@ -1,11 +1,12 @@
 //! The open files of a process: a bounded number, and fewer when descriptors run out.
 //!
-//! When more than the limit are open, the ones longest unused are closed (second chance: a file that was used since it was
-//! last looked at goes to the back of the queue once). A file that was written to is synced before it is closed, because a
-//! failed write is reported only to descriptors that were open when the system found out.
+//! When more than the limit are open, the ones longest unused are closed (second chance: a file that was used
+//! since it was last looked at goes to the back of the queue once). A file that was written to is synced
+//! before it is closed, because a failed write is reported only to descriptors that were open when the system
+//! found out.
 //!
-//! [`SparingDisk`] meets "too many open files" by closing some and trying again, so that connections or other programs that
-//! take all descriptors do not look like a broken disk.
+//! [`SparingDisk`] meets "too many open files" by closing some and trying again, so that connections or other
+//! programs that take all descriptors do not look like a broken disk.
 
 use std::collections::VecDeque;
 use std::io;
@@ -91,7 +92,8 @@ fn take_surplus(queue: &mut VecDeque<Weak<SegmentFile>>, limit: usize) -> Vec<Ar
     surplus
 }
 
-/// A disk whose operations are tried again after some files were closed, if the process has no descriptor left.
+/// A disk whose operations are tried again after some files were closed, if the process has no descriptor
+/// left.
 #[derive(Debug)]
 pub(crate) struct SparingDisk {
     disk: Arc<dyn Disk>,

@@ -1,7 +1,7 @@
 //! Walking over the batches of a log file: headers only, or whole batches with their checksums verified.
 //!
-//! Files of old clusters may hold message sets of magic 0 and 1. They are walked as batches of one entry whose
-//! first offset is not known: their offset field is that of the last message.
+//! Files of old clusters may hold message sets of magic 0 and 1. They are walked as batches of one entry
+//! whose first offset is not known: their offset field is that of the last message.
 
 use klamm_records::{AnyBatch, BatchHeader};
 use thiserror::Error;
@@ -9,7 +9,8 @@ use thiserror::Error;
 use crate::bounds::{BATCH_BYTES_MAX, SCAN_BYTES};
 use crate::disk::{self, File};
 
-/// What the log needs to know of a batch: where it is in the log, and its header if it is of the current format.
+/// What the log needs to know of a batch: where it is in the log, and its header if it is of the current
+/// format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchEntry {
     /// Where it begins in the file.

@@ -28,8 +28,9 @@ impl fmt::Display for Finding {
     }
 }
 
-/// Reads everything in a partition's folder: batches and their checksums, the order of offsets and epochs, and whether indexes,
-/// snapshots and the epoch checkpoint agree with the batches. An error means that something could not be read at all.
+/// Reads everything in a partition's folder: batches and their checksums, the order of offsets and epochs,
+/// and whether indexes, snapshots and the epoch checkpoint agree with the batches. An error means that
+/// something could not be read at all.
 pub fn verify(disk: &dyn Disk, dir: &Path) -> Result<Vec<Finding>, StorageError> {
     let mut verifier = Verifier { disk, dir, findings: Vec::new(), batches: BTreeMap::new() };
     let entries = disk.list(dir).map_err(|e| StorageError::new("list", dir, e))?;

@@ -217,7 +217,8 @@ fn aborted_records_go_and_markers_follow_when_nothing_needs_them() {
     put(&log, &[("b", Some("newer"))]);
     roll(&log);
     compact_at(&log, 1);
-    // The aborted batch stays without its records for as long as its producer is remembered, and its marker with it.
+    // The aborted batch stays without its records for as long as its producer is remembered, and its marker
+    // with it.
     assert_eq!((log.aborted_transactions(0, i64::MAX).unwrap().len(), log.producer_count()), (1, 2));
     log.remove_expired_producers(i64::MAX);
     for now_ms in [2, 10, 2000] {
@@ -292,7 +293,8 @@ fn a_log_that_is_cut_meanwhile_is_left_alone() {
     assert_eq!(kept(&log).len(), 2);
 }
 
-/// The tombstone that comes in place of what was cut would otherwise be taken for compacted already, and go before the value that it deletes.
+/// The tombstone that comes in place of what was cut would otherwise be taken for compacted already, and go
+/// before the value that it deletes.
 #[test]
 fn what_comes_in_place_of_what_was_cut_meanwhile_is_not_compacted() {
     let disk = simulated(1);
@@ -419,7 +421,8 @@ fn a_stop_at_any_moment_loses_nothing() {
     }
 }
 
-/// The log file takes its place first, its indexes follow; a stop in between leaves them with the name they had.
+/// The log file takes its place first, its indexes follow; a stop in between leaves them with the name they
+/// had.
 #[test]
 fn indexes_that_a_stop_left_behind_follow_their_log_file() {
     let (disk, log) = new_log(config());
@@ -469,7 +472,8 @@ fn a_round_that_a_move_meets_ends() {
     assert_eq!(kept(&log), [record(0, "key", Some("deleted")), record(1, "key", None)]);
 }
 
-/// The copy has what a round took out of the log after it was copied, and must not come back when its tombstone goes.
+/// The copy has what a round took out of the log after it was copied, and must not come back when its
+/// tombstone goes.
 #[test]
 fn a_log_that_was_compacted_during_its_move_is_compacted_again() {
     let (dirs, log) = with_a_deleted_key();

@@ -23,8 +23,8 @@ fn assert_verified(disk: &SimulatedDisk, context: &str) {
     assert!(findings.is_empty(), "{context}: {}", findings[0]);
 }
 
-/// The offset index writes its entries in groups, and so does the time index, which has fewer: recovery that begins at an entry of
-/// the one must not forget timestamps that the other had not written yet.
+/// The offset index writes its entries in groups, and so does the time index, which has fewer: recovery that
+/// begins at an entry of the one must not forget timestamps that the other had not written yet.
 #[test]
 fn recovery_from_the_middle_knows_the_largest_timestamp_before() {
     let config = LogConfig { index_interval_bytes: 0, ..LogConfig::default() };
@@ -42,8 +42,8 @@ fn recovery_from_the_middle_knows_the_largest_timestamp_before() {
     assert_verified(&disk, "recovered from the middle");
 }
 
-/// A segment whose records are flushed already gets the last of its index entries when the next one begins. The flush after that must
-/// take them along: recovery believes the indexes below the recovery point.
+/// A segment whose records are flushed already gets the last of its index entries when the next one begins.
+/// The flush after that must take them along: recovery believes the indexes below the recovery point.
 #[test]
 fn indexes_of_a_finished_segment_are_flushed_with_the_next() {
     // Indexes of more than one block, so that a power loss can take one and leave the next.
@@ -66,7 +66,8 @@ fn indexes_of_a_finished_segment_are_flushed_with_the_next() {
     }
 }
 
-/// A process that is killed leaves a snapshot of producers that no flush has taken along. The next process uses it, so its flushes must.
+/// A process that is killed leaves a snapshot of producers that no flush has taken along. The next process
+/// uses it, so its flushes must.
 #[test]
 fn a_snapshot_that_a_killed_process_left_is_flushed_by_the_next() {
     for seed in 0..20 {
@@ -100,7 +101,8 @@ fn a_snapshot_that_a_killed_process_left_is_flushed_by_the_next() {
     }
 }
 
-/// What recovery cuts off is of an older leader epoch than what is appended behind the cut. It must not come back behind that.
+/// What recovery cuts off is of an older leader epoch than what is appended behind the cut. It must not come
+/// back behind that.
 #[test]
 fn what_recovery_cut_off_does_not_come_back() {
     for seed in 0..100 {
@@ -376,8 +378,8 @@ fn records_that_are_missing_in_the_middle_are_noted() {
     }
 }
 
-/// After a clean stop nothing is torn: what cannot be read was damaged by the disk. A log that must be whole is not cut for it, and no byte
-/// of it is touched.
+/// After a clean stop nothing is torn: what cannot be read was damaged by the disk. A log that must be whole
+/// is not cut for it, and no byte of it is touched.
 #[test]
 fn damage_after_a_clean_stop_cuts_no_log_that_must_be_whole() {
     let disk = simulated(1);
@@ -455,7 +457,8 @@ fn epochs(log: &Log) -> Vec<(i32, i64)> {
     log.epochs().iter().map(|epoch| (epoch.epoch, epoch.start_offset)).collect()
 }
 
-/// An epoch whose leader wrote nothing here was written down, and the log went on with records of an earlier one.
+/// An epoch whose leader wrote nothing here was written down, and the log went on with records of an earlier
+/// one.
 #[test]
 fn an_epoch_without_records_does_not_hide_one_that_has_them() {
     let disk = simulated(1);

@@ -217,7 +217,8 @@ fn partitions_are_made_once_and_deleted_with_a_delay() {
     assert_eq!(folders(&disk), Vec::<String>::new());
 }
 
-/// The records of a new partition 0 are all there after the process was killed, and nothing is known of them but that.
+/// The records of a new partition 0 are all there after the process was killed, and nothing is known of them
+/// but that.
 fn assert_begins_anew(dirs: LogDirs, disk: &SimulatedDisk, case: &str) {
     let replica = create(&dirs, 0);
     for n in 0..3 {
@@ -339,7 +340,8 @@ fn a_cut_that_cannot_be_written_down_ends_all_changes() {
     assert!(replica.log.is_failed());
 }
 
-/// Elsewhere a full disk passes. A log that takes no more changes does not, and nobody would miss it while its directory is online.
+/// Elsewhere a full disk passes. A log that takes no more changes does not, and nobody would miss it while
+/// its directory is online.
 #[test]
 fn a_cut_that_cannot_be_written_down_on_a_full_disk_takes_the_directory_offline() {
     let disk = SimulatedDisk::seeded(1);
@@ -353,7 +355,8 @@ fn a_cut_that_cannot_be_written_down_on_a_full_disk_takes_the_directory_offline(
     assert!(replica.log.is_failed() && !dirs.directories()[0].is_online());
 }
 
-/// What waits for its deletion in a directory that is offline must not keep other directories' files from going.
+/// What waits for its deletion in a directory that is offline must not keep other directories' files from
+/// going.
 #[test]
 fn files_go_although_another_directory_is_offline() {
     let disk = SimulatedDisk::seeded(1);
@@ -386,7 +389,8 @@ fn cordoned_directories_get_new_replicas_last() {
     assert_eq!(create(&dirs, 2).directory.path(), Path::new("/a"), "there is nowhere else");
 }
 
-/// Without room at the sync, what was written before may be gone: unlike at a write, that is no state that passes.
+/// Without room at the sync, what was written before may be gone: unlike at a write, that is no state that
+/// passes.
 #[test]
 fn a_sync_without_room_takes_the_directory_offline() {
     let disk = SimulatedDisk::seeded(1);
@@ -539,7 +543,8 @@ fn a_replica_without_a_topic_is_set_aside_and_kept() {
     assert!(disk.metadata(&log_file).unwrap().size > 0);
 }
 
-/// The metadata log: its name is nobody else's, its directory is unclean from `begin` on, and checkpoints include it.
+/// The metadata log: its name is nobody else's, its directory is unclean from `begin` on, and checkpoints
+/// include it.
 #[test]
 fn a_log_that_is_opened_separately_is_looked_after() {
     let disk = SimulatedDisk::seeded(1);

@@ -1,5 +1,5 @@
-//! Folders that a real Kafka 4.4 wrote: they are read as `contents.txt` says, their indexes are made anew with the same
-//! bytes, and what is written from the same batches has the same bytes.
+//! Folders that a real Kafka 4.4 wrote: they are read as `contents.txt` says, their indexes are made anew
+//! with the same bytes, and what is written from the same batches has the same bytes.
 
 mod support;
 
@@ -11,7 +11,8 @@ use std::sync::Arc;
 use klamm_log::{LogConfig, LogOpening, parse_file_name};
 use support::{GOLDEN, GOLDEN_NOW_MS, copy_golden, open_real, opening, read_all};
 
-/// Every folder with a log: its name, log start, log end, and whether its topic has small segments and index intervals.
+/// Every folder with a log: its name, log start, log end, and whether its topic has small segments and index
+/// intervals.
 const FOLDERS: [(&str, i64, i64, bool); 17] = [
     ("__cluster_metadata-0", 0, 788, false),
     ("__consumer_offsets-0", 0, 125, false),

@@ -387,7 +387,8 @@ fn truncation_takes_everything_that_follows_back() {
     assert_eq!(verify(&disk, Path::new(DIR)).unwrap(), []);
 }
 
-/// A follower's log is cut while consumers read from it: what they find in the files is neither damage nor a broken disk.
+/// A follower's log is cut while consumers read from it: what they find in the files is neither damage nor a
+/// broken disk.
 #[test]
 fn who_reads_while_the_log_is_cut_gets_what_is_left() {
     let disk = simulated(1);

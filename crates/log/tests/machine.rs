@@ -1,4 +1,5 @@
-//! What machines do to log directories besides breaking: no file descriptor left, and power that goes before a small file was synced.
+//! What machines do to log directories besides breaking: no file descriptor left, and power that goes before
+//! a small file was synced.
 
 mod support;
 
@@ -75,8 +76,8 @@ fn a_file_is_synced_before_it_is_closed_for_others_and_the_next_flush_hears_of_a
     second.log.flush(1).unwrap();
 }
 
-/// The name of a small file may survive and its content not. Whose records these are could then not be told from those of an earlier topic
-/// of the same name.
+/// The name of a small file may survive and its content not. Whose records these are could then not be told
+/// from those of an earlier topic of the same name.
 #[test]
 fn records_never_outlive_the_id_of_their_topic() {
     let mut survived = 0;

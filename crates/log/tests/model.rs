@@ -170,7 +170,8 @@ impl Run {
         self.reload_producers();
     }
 
-    /// Takes the producers over from the log; that they follow from the records is checked by what they accept.
+    /// Takes the producers over from the log; that they follow from the records is checked by what they
+    /// accept.
     fn reload_producers(&mut self) {
         let producers = self.log.producers();
         self.model.sequences = producers.iter().map(|p| (p.producer_id, p.last_sequence() + 1)).collect();

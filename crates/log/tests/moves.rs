@@ -102,7 +102,8 @@ fn a_move_that_failed_can_be_given_up() {
     assert!(dirs.move_of(&partition(0)).is_none());
 }
 
-/// The current log was cut where its leader's log parted from it, and had caught up again before the next step of the copy.
+/// The current log was cut where its leader's log parted from it, and had caught up again before the next
+/// step of the copy.
 #[test]
 fn a_move_follows_when_the_current_log_is_cut() {
     let regrown: [&[&str]; 3] = [&[], &["other"], &["other", "others", "more", "most"]];
@@ -245,7 +246,8 @@ fn a_copy_that_meets_a_cut_is_done_again() {
     assert!(dirs.copy_step(&moving(&dirs), 1 << 20, 0).is_err());
 }
 
-/// It is of no use any more, but nobody has looked at it: a move does not overwrite it, nor take the directory for broken.
+/// It is of no use any more, but nobody has looked at it: a move does not overwrite it, nor take the
+/// directory for broken.
 #[test]
 fn a_move_does_not_begin_where_a_folder_has_the_name() {
     let disk = SimulatedDisk::seeded(1);
@@ -262,7 +264,8 @@ fn a_move_does_not_begin_where_a_folder_has_the_name() {
 /// Something that comes while a move is being finished.
 type Meanwhile = fn(&Arc<LogDirs>);
 
-/// A move of partition 0 from `/a` to `/b`, in whose last sync `meanwhile` comes. Returns how it ended, and the replica as it was before.
+/// A move of partition 0 from `/a` to `/b`, in whose last sync `meanwhile` comes. Returns how it ended, and
+/// the replica as it was before.
 fn finish_during(
     disk: &SimulatedDisk,
     meanwhile: Meanwhile,

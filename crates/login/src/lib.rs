@@ -1,7 +1,8 @@
 //! The parts of SASL that touch the outside world, for brokers and clients alike.
 //!
-//! `klamm-security` has the exchanges, and `klamm-net` carries their messages. This crate joins the two: [`link_security`] turns
-//! Kafka's client settings into credentials, fetching tokens from an [`Endpoint`] and tickets through [`kerberos`].
+//! `klamm-security` has the exchanges, and `klamm-net` carries their messages. This crate joins the two:
+//! [`link_security`] turns Kafka's client settings into credentials, fetching tokens from an [`Endpoint`] and
+//! tickets through [`kerberos`].
 
 mod endpoint;
 pub mod kerberos;

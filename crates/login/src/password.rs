@@ -1,4 +1,5 @@
-//! PLAIN and SCRAM: a user and a password from the login module, or from librdkafka's `sasl.username` and `sasl.password`.
+//! PLAIN and SCRAM: a user and a password from the login module, or from librdkafka's `sasl.username` and
+//! `sasl.password`.
 
 use klamm_net::peer::{Authenticator, Begun, LoginError};
 use klamm_net::{BoxFuture, SecuritySettings, SettingError};

@@ -1,7 +1,7 @@
 //! OAUTHBEARER: tokens by the client credentials grant, from a file, or unsecured for development.
 //!
-//! All connections of a client share one token. A login fetches the next one once most of its life has passed; while the identity
-//! provider is down, the old one is used until it expires.
+//! All connections of a client share one token. A login fetches the next one once most of its life has
+//! passed; while the identity provider is down, the old one is used until it expires.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 

@@ -154,7 +154,8 @@ impl BrokerRegistration {
         self.directories.is_empty() || self.directories.iter().any(|directory| !cordoned.contains(directory))
     }
 
-    /// The directory a new replica on this broker starts with: the only one, or unassigned until the broker chooses.
+    /// The directory a new replica on this broker starts with: the only one, or unassigned until the broker
+    /// chooses.
     pub fn default_directory(&self) -> Uuid {
         match self.directories.as_slice() {
             [] => directory_id::MIGRATING,
@@ -278,7 +279,8 @@ impl ClusterImage {
         self.controllers.values()
     }
 
-    /// The replicas of a partition that cannot serve: their broker is fenced or gone, or the disk of their directory failed.
+    /// The replicas of a partition that cannot serve: their broker is fenced or gone, or the disk of their
+    /// directory failed.
     pub fn offline_replicas(&self, partition: &Partition) -> Vec<i32> {
         let replicas = partition.replicas.iter().zip(&partition.directories);
         let offline = replicas.filter(|(id, directory)| {

@@ -1,4 +1,5 @@
-//! Dynamic settings of topics, brokers, groups and the like, as the metadata log holds them: text by name, not yet interpreted.
+//! Dynamic settings of topics, brokers, groups and the like, as the metadata log holds them: text by name,
+//! not yet interpreted.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

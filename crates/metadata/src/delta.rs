@@ -1,4 +1,4 @@
-//! What a run of records changed, for those who keep state of their own beside the image.
+//! The changes of a run of records, for code that keeps state of its own beside the image.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -78,8 +78,8 @@ pub struct LocalReplica {
 }
 
 impl MetadataDelta {
-    /// What differs between two images that no records lie between, as when a snapshot replaces what was there. What both share is not
-    /// looked at.
+    /// What differs between two images that no records lie between, as when a snapshot replaces what was
+    /// there. What both share is not looked at.
     pub fn between(old: &MetadataImage, new: &MetadataImage) -> Self {
         let features: [BTreeSet<_>; 2] = [old, new].map(|image| image.features.iter().collect());
         let changed = features[0].symmetric_difference(&features[1]);
@@ -124,7 +124,8 @@ impl MetadataDelta {
         *self == Self::default()
     }
 
-    /// What changed for the replicas of one broker between `old` and `new`, the two images this delta lies between.
+    /// What changed for the replicas of one broker between `old` and `new`, the two images this delta lies
+    /// between.
     pub fn local_changes(
         &self,
         old: &MetadataImage,

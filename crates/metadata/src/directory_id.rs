@@ -15,8 +15,8 @@ pub fn is_reserved(id: Uuid) -> bool {
     high.iter().all(|&byte| byte == 0) && low[0] < 100
 }
 
-/// Whether a replica in `directory` can serve, on a broker whose online directories are `online`. A broker that registered none is
-/// taken at its word: it would not run with all of them lost.
+/// Whether a replica in `directory` can serve, on a broker whose online directories are `online`. A broker
+/// that registered none is taken at its word: it would not run with all of them lost.
 pub fn is_online(directory: Uuid, online: &[Uuid]) -> bool {
     match directory {
         UNASSIGNED | MIGRATING => true,

@@ -1,4 +1,5 @@
-//! Cluster features: which levels this software supports, what they depend on, and which levels are finalized.
+//! Cluster features: which levels this software supports, what they depend on, and which levels are
+//! finalized.
 
 use std::collections::BTreeMap;
 
@@ -31,8 +32,8 @@ const fn level(default_from: i16) -> FeatureLevel {
     FeatureLevel { default_from, needs_metadata_version: 7 }
 }
 
-/// Whether a cluster's voters live in the quorum's own log (KIP-853). Its level is in the quorum's control records, never in a
-/// FeatureLevelRecord.
+/// Whether a cluster's voters live in the quorum's own log (KIP-853). Its level is in the quorum's control
+/// records, never in a FeatureLevelRecord.
 pub const KRAFT_VERSION: Feature = Feature { name: "kraft.version", levels: &[OFF, level(21)] };
 /// Flexible transaction state records (1) and an epoch bump for each transaction (2), KIP-890.
 pub const TRANSACTION_VERSION: Feature =
@@ -83,8 +84,8 @@ impl Feature {
     }
 }
 
-/// The levels this node supports, `metadata.version` and `kraft.version` included, sorted by name: what ApiVersions and
-/// registrations announce.
+/// The levels this node supports, `metadata.version` and `kraft.version` included, sorted by name: what
+/// ApiVersions and registrations announce.
 pub fn supported_features() -> BTreeMap<&'static str, VersionRange> {
     let metadata_version =
         VersionRange { min: MetadataVersion::MINIMUM.level(), max: MetadataVersion::LATEST.level() };
@@ -95,8 +96,8 @@ pub fn supported_features() -> BTreeMap<&'static str, VersionRange> {
         .collect()
 }
 
-/// The features a fresh cluster at `version` is formatted with: `metadata.version` first, then the others by name, those at level 0
-/// left out, `kraft.version` left out because the quorum keeps it.
+/// The features a fresh cluster at `version` is formatted with: `metadata.version` first, then the others by
+/// name, those at level 0 left out, `kraft.version` left out because the quorum keeps it.
 pub fn bootstrap_levels(version: MetadataVersion) -> Vec<(&'static str, i16)> {
     let others = FEATURES
         .into_iter()
@@ -164,7 +165,8 @@ impl FinalizedFeatures {
         all.into_iter()
     }
 
-    /// Applies one FeatureLevelRecord. `kraft.version` is skipped: old clusters wrote it by mistake (KAFKA-18979).
+    /// Applies one FeatureLevelRecord. `kraft.version` is skipped: old clusters wrote it by mistake
+    /// (KAFKA-18979).
     pub fn apply(&mut self, name: &str, level: i16) -> Result<(), FeatureError> {
         if name == MetadataVersion::FEATURE_NAME {
             self.metadata_version = Some(MetadataVersion::from_level(level)?);

@@ -1,7 +1,8 @@
 //! The immutable picture of the cluster that replaying the metadata log yields.
 //!
-//! An image shares everything it can with the one before it: applying a record costs what the record changes, and cloning an image
-//! costs a few reference counts. Readers hold an `Arc` of one and see no change until they take the next.
+//! An image shares everything it can with the one before it: applying a record costs what the record changes,
+//! and cloning an image costs a few reference counts. Readers hold an `Arc` of one and see no change until
+//! they take the next.
 
 use klamm_protocol::Uuid;
 use klamm_protocol::messages::partition_change_record::PartitionChangeRecord;
@@ -62,7 +63,8 @@ pub struct MetadataImage {
     pub delegation_tokens: DelegationTokensImage,
 }
 
-/// A record that does not fit the image it is applied to: the log is damaged, or was written by newer software.
+/// A record that does not fit the image it is applied to: the log is damaged, or was written by newer
+/// software.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ApplyError {
     /// The record names a topic that does not exist.
@@ -111,7 +113,8 @@ impl MetadataImage {
         Ok((image, delta))
     }
 
-    /// Applies one record in place and notes in `delta` what it changed. After an error the image is as before.
+    /// Applies one record in place and notes in `delta` what it changed. After an error the image is as
+    /// before.
     pub fn replay(
         &mut self,
         record: &MetadataRecord<'_>,

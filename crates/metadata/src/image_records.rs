@@ -1,4 +1,4 @@
-//! An image as records: what a snapshot holds.
+//! An image as records, the content of a snapshot.
 
 use klamm_protocol::messages::config_record::ConfigRecord;
 use klamm_protocol::messages::feature_level_record::FeatureLevelRecord;
@@ -10,7 +10,8 @@ use crate::image::{ApplyError, MetadataImage, Provenance};
 use crate::metadata_version::MetadataVersion;
 
 impl MetadataImage {
-    /// The records that rebuild this image, `metadata.version` first. What the image's own metadata.version cannot carry is left out.
+    /// The records that rebuild this image, `metadata.version` first. What the image's own metadata.version
+    /// cannot carry is left out.
     pub fn to_records(&self) -> Vec<MetadataRecord<'static>> {
         let version = self.metadata_version();
         let mut records = Vec::new();

@@ -1,12 +1,14 @@
-//! Cluster metadata: the records of `__cluster_metadata`, the image they replay to, and the files both live in.
+//! Cluster metadata: the records of `__cluster_metadata`, the image they replay to, and the files both live
+//! in.
 //!
 //! - [`metadata_version`] and [`features`]: which levels exist, and what each changes.
 //! - [`image`]: the immutable [`MetadataImage`] that everything else in a node reads; [`delta`]: what one step changed.
 //! - [`loader`]: committed batches in, images out, metadata transactions respected.
 //! - [`log_batch`] and [`snapshot`]: the bytes of the log's batches and of `.checkpoint` files.
 //!
-//! Invariants: an image never changes once it is shared; applying a record costs what the record changes, not what exists; iteration
-//! order is the same in every process; what was replayed can be written back as records and rebuilds an equal image.
+//! Invariants: an image never changes once it is shared. The cost of applying a record depends on its change,
+//! not on the image's size. Iteration order is the same in every process. An image written back as records
+//! rebuilds an equal image.
 
 pub mod acl_filter;
 pub mod cluster;

@@ -1,7 +1,7 @@
 //! Turns batches of the metadata log into images worth publishing.
 //!
-//! Metadata transactions (KIP-868) may span batches: their records show only once the transaction ends, and not at all when it is
-//! aborted.
+//! Metadata transactions (KIP-868) may span batches: their records show only once the transaction ends, and
+//! not at all when it is aborted.
 
 use klamm_protocol::metadata_record::MetadataRecord;
 
@@ -42,8 +42,9 @@ impl MetadataLoader {
         self.transaction.is_some()
     }
 
-    /// Applies one batch; `provenance` is that of its last record. A batch of control records is one without metadata records.
-    /// None while an open transaction hides the result. After an error the loader is as before.
+    /// Applies one batch; `provenance` is that of its last record. A batch of control records is one without
+    /// metadata records. None while an open transaction hides the result. After an error the loader is as
+    /// before.
     pub fn apply(
         &mut self,
         records: &[MetadataRecord<'_>],

@@ -1,7 +1,8 @@
 //! Batches of the metadata log and of its snapshots.
 //!
-//! A batch holds either metadata records or control records of the quorum, never both. Metadata records have no key; a control
-//! record's key names its type, and the first field of its value is the version the rest is in.
+//! A batch holds either metadata records or control records of the quorum, never both. Metadata records have
+//! no key; a control record's key names its type, and the first field of its value is the version the rest is
+//! in.
 
 use klamm_protocol::control_record::ControlRecord;
 use klamm_protocol::metadata_record::MetadataRecord;
@@ -64,7 +65,8 @@ pub enum LogBatchError {
     },
 }
 
-/// The version a metadata record is written in at `version`: as old as what it says allows, as Kafka's controller does.
+/// The version a metadata record is written in at `version`: as old as what it says allows, as Kafka's
+/// controller does.
 pub fn record_version(record: &MetadataRecord<'_>, version: MetadataVersion) -> i16 {
     match record {
         MetadataRecord::RegisterBroker(_) => version.register_broker_record_version(),
@@ -78,7 +80,8 @@ pub fn record_version(record: &MetadataRecord<'_>, version: MetadataVersion) -> 
     }
 }
 
-/// A batch of metadata records, each in the version that belongs to `version`, or to the level that a record before it sets.
+/// A batch of metadata records, each in the version that belongs to `version`, or to the level that a record
+/// before it sets.
 pub fn encode_metadata_batch(
     base_offset: i64,
     leader_epoch: i32,

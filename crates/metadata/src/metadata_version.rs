@@ -1,6 +1,7 @@
 //! `metadata.version`: the level that decides which records the cluster may write, and in which version.
 //!
-//! A [`MetadataVersion`] can only be made from a level of the table, so the predicates below need no "unknown" answer.
+//! A [`MetadataVersion`] can only be made from a level of the table, so the predicates below need no
+//! "unknown" answer.
 
 use std::fmt;
 
@@ -99,7 +100,8 @@ impl MetadataVersion {
         }
     }
 
-    /// The version a person names: `4.4-IV2`, or a release (`4.4`, `4.4.0`), which means that release's newest level.
+    /// The version a person names: `4.4-IV2`, or a release (`4.4`, `4.4.0`), which means that release's
+    /// newest level.
     pub fn from_name(name: &str) -> Result<Self, UnknownMetadataVersion> {
         let two_segments = match name.match_indices('.').nth(1) {
             Some((at, _)) => &name[..at],
@@ -163,7 +165,8 @@ impl MetadataVersion {
         self >= Self::V3_7_IV2
     }
 
-    /// Records can carry eligible leader replicas (KIP-966). Whether they do is `eligible.leader.replicas.version`.
+    /// Records can carry eligible leader replicas (KIP-966). Whether they do is
+    /// `eligible.leader.replicas.version`.
     pub fn supports_eligible_leader_replicas(self) -> bool {
         self >= Self::V4_0_IV1
     }

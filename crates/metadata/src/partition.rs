@@ -1,7 +1,8 @@
-//! What the metadata log says about one partition.
+//! The metadata of one partition.
 //!
-//! Invariants, checked by [`Partition::check_invariants`]: a directory for each replica; ISR, eligible leader replicas, adding and
-//! removing replicas are replicas; ISR and eligible leader replicas are disjoint; the leader is a replica in the ISR, or absent.
+//! Invariants, checked by [`Partition::check_invariants`]: a directory for each replica; ISR, eligible leader
+//! replicas, adding and removing replicas are replicas; ISR and eligible leader replicas are disjoint; the
+//! leader is a replica in the ISR, or absent.
 
 use klamm_protocol::Uuid;
 use klamm_protocol::messages::partition_change_record::PartitionChangeRecord;
@@ -66,7 +67,8 @@ pub enum PartitionError {
 /// One partition: who holds it, who leads it, in which epochs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Partition {
-    /// Assigned brokers, the preferred leader first. While a reassignment runs: the target, then those still to leave.
+    /// Assigned brokers, the preferred leader first. While a reassignment runs: the target, then those still
+    /// to leave.
     pub replicas: Box<[i32]>,
     /// The log directory of each replica, in the order of `replicas`.
     pub directories: Box<[Uuid]>,
@@ -110,7 +112,8 @@ impl Partition {
         })
     }
 
-    /// The partition after a PartitionChangeRecord. Naming a leader, even the same one, raises the leader epoch.
+    /// The partition after a PartitionChangeRecord. Naming a leader, even the same one, raises the leader
+    /// epoch.
     pub fn merge(&self, change: &PartitionChangeRecord) -> Result<Self, PartitionError> {
         let or = |new: &Option<Vec<i32>>, old: &[i32]| -> Box<[i32]> { new.as_deref().unwrap_or(old).into() };
         let replicas = or(&change.replicas, &self.replicas);
@@ -150,8 +153,8 @@ impl Partition {
         })
     }
 
-    /// The record that describes this partition at `version`. Empty eligible leader replicas are left out, as are those that the
-    /// version cannot carry.
+    /// The record that describes this partition at `version`. Empty eligible leader replicas are left out, as
+    /// are those that the version cannot carry.
     pub fn to_record(&self, topic_id: Uuid, partition_id: i32, version: MetadataVersion) -> PartitionRecord {
         let elr = |ids: &[i32]| {
             (version.supports_eligible_leader_replicas() && !ids.is_empty()).then(|| ids.to_vec())

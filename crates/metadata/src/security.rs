@@ -1,6 +1,7 @@
 //! SCRAM credentials, ACLs, client quotas and delegation tokens.
 //!
-//! They are replayed, looked up and written into snapshots as the records hold them; what they mean is for those who enforce them.
+//! They are replayed, looked up and written into snapshots as the records hold them. `klamm-security`
+//! interprets them.
 
 use std::fmt;
 use std::sync::Arc;

@@ -1,7 +1,9 @@
-//! Snapshots of the metadata log: files named by where they end, holding the records that rebuild the image there.
+//! Snapshots of the metadata log: files named by where they end, holding the records that rebuild the image
+//! there.
 //!
-//! A snapshot is a control batch with the header (and, from `kraft.version` 1 on, that level and the voters), batches of metadata
-//! records, and a control batch with the footer; offsets count from 0. One without its footer was not finished.
+//! A snapshot is a control batch with the header (and, from `kraft.version` 1 on, that level and the voters),
+//! batches of metadata records, and a control batch with the footer; offsets count from 0. One without its
+//! footer was not finished.
 
 use std::fmt;
 
@@ -98,7 +100,8 @@ pub enum SnapshotError {
 }
 
 impl Snapshot {
-    /// The snapshot that formatting a folder writes as [`SnapshotId::BOOTSTRAP`]: the features a cluster at `version` starts with.
+    /// The snapshot that formatting a folder writes as [`SnapshotId::BOOTSTRAP`]: the features a cluster at
+    /// `version` starts with.
     pub fn bootstrap(version: MetadataVersion, now_ms: i64, quorum: QuorumRecords) -> Self {
         let levels = bootstrap_levels(version).into_iter();
         let record = |(name, feature_level): (&'static str, i16)| {
@@ -154,7 +157,8 @@ impl Snapshot {
         snapshot.ok_or(SnapshotError::NoHeader)
     }
 
-    /// The append time of the last record that a snapshot contains, in milliseconds, as its first batch says; none if that is no header.
+    /// The append time of the last record that a snapshot contains, in milliseconds, as its first batch says;
+    /// none if that is no header.
     pub fn timestamp_of(first: &Batch<'_>) -> Option<i64> {
         match decode_batch(first).ok()?.contents {
             BatchContents::Control(records) => {

@@ -19,7 +19,8 @@ pub fn reason_invalid(name: &str) -> Option<String> {
     }
 }
 
-/// The form in which two names collide: metric names cannot tell a period from an underscore. None where the name has neither.
+/// The form in which two names collide: metric names cannot tell a period from an underscore. None where the
+/// name has neither.
 pub fn collision_key(name: &str) -> Option<String> {
     name.contains(['.', '_']).then(|| name.replace('.', "_"))
 }

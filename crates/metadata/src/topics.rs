@@ -1,7 +1,8 @@
 //! Topics and their partitions.
 //!
-//! Produce and fetch look topics up by name or id for each request, so both lookups hash and end at the same shared [`Topic`]. The
-//! names are kept in order beside them, for listings that page by name; that index moves only when topics come and go.
+//! Produce and fetch look topics up by name or id for each request, so both lookups hash and end at the same
+//! shared [`Topic`]. The names are kept in order beside them, for listings that page by name; that index
+//! moves only when topics come and go.
 
 use std::hash::{BuildHasherDefault, DefaultHasher};
 use std::ops::Bound;

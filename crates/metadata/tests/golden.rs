@@ -109,7 +109,8 @@ fn snapshots_encode_back_to_kafkas_bytes() {
         assert_eq!(id.to_string(), name);
         let snapshot = Snapshot::decode(&bytes).unwrap();
         let image = MetadataImage::from_snapshot(&snapshot.records, Provenance::default()).unwrap();
-        // The three parts were written at times of their own; with their timestamps put in, all else is equal.
+        // The three parts were written at times of their own; with their timestamps put in, all else is
+        // equal.
         let written = snapshot.encode(id, 0, image.metadata_version()).unwrap();
         assert_eq!(with_timestamps_of(&written, &bytes), bytes, "{folder}/{name}");
     }

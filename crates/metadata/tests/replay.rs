@@ -1,4 +1,5 @@
-//! Records in, images and deltas out: transactions, what changed for a broker, what two images share, and what does not fit.
+//! Records in, images and deltas out: transactions, what changed for a broker, what two images share, and
+//! what does not fit.
 
 use std::sync::Arc;
 
@@ -130,8 +131,9 @@ fn transactions_out_of_order_are_refused_and_change_nothing() {
     }
 }
 
-/// Kafka's snapshots hold a topic's partitions in no order, and its image is a map of what there is. No decision of a controller leaves a
-/// gap; one that is in the log all the same is a partition that is not there, and no reason for a node to stop.
+/// Kafka's snapshots hold a topic's partitions in no order, and its image is a map of what there is. No
+/// decision of a controller leaves a gap; one that is in the log all the same is a partition that is not
+/// there, and no reason for a node to stop.
 #[test]
 fn partitions_come_in_any_order_and_one_may_be_missing() {
     let ordered = image(&[topic("a", 1), partition(1, 0, &[1]), partition(1, 1, &[2])]);

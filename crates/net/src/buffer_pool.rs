@@ -1,8 +1,8 @@
 //! Receive buffers shared by the connections of one thread.
 //!
-//! A connection needs a buffer only while bytes of an incomplete or unhandled frame are in it. Between frames the buffer
-//! goes back to the pool, so ten thousand idle connections hold nothing, and the busy ones take turns with the few
-//! buffers that are still in the processor's cache.
+//! A connection needs a buffer only while bytes of an incomplete or unhandled frame are in it. Between frames
+//! the buffer goes back to the pool, so ten thousand idle connections hold nothing, and the busy ones take
+//! turns with the few buffers that are still in the processor's cache.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -25,7 +25,8 @@ impl BufferPool {
         Self { free: Rc::new(RefCell::new(Free { buffers: Vec::new(), bytes: 0, bytes_max })) }
     }
 
-    /// The buffer that was given back last, or an empty one. Its length is its usable size; its content is stale.
+    /// The buffer that was given back last, or an empty one. Its length is its usable size; its content is
+    /// stale.
     pub fn take(&self) -> Vec<u8> {
         let mut free = self.free.borrow_mut();
         let buffer = free.buffers.pop().unwrap_or_default();

@@ -6,8 +6,8 @@ use crate::tls::{self, TlsConnector};
 
 /// Returns a builder for a client that trusts the machine's root certificates.
 ///
-/// The client also builds on a machine without any, such as an empty container: `http://` works there, and `https://` fails
-/// at the handshake. Add further authorities with `tls_certs_merge`.
+/// The client also builds on a machine without any, such as an empty container: `http://` works there, and
+/// `https://` fails at the handshake. Add further authorities with `tls_certs_merge`.
 pub fn client_builder() -> reqwest::ClientBuilder {
     // This fails only if the program has chosen a provider already, which is then used.
     let _ = tls::provider().install_default();

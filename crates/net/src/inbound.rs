@@ -1,8 +1,8 @@
-//! What a peer has sent: bytes in, frames out.
+//! Received bytes, cut into frames.
 //!
-//! A frame is an int32 size and that many bytes. The buffer grows only with what has arrived, so that a peer which
-//! announces 100 MiB and sends ten bytes costs ten bytes; and it reads a large frame up to little past its end, so that
-//! hardly any bytes are moved when the next frame starts.
+//! A frame is an int32 size and that many bytes. The buffer grows only with what has arrived, so that a peer
+//! which announces 100 MiB and sends ten bytes costs ten bytes; and it reads a large frame up to little past
+//! its end, so that hardly any bytes are moved when the next frame starts.
 
 use std::ops::Range;
 
@@ -10,7 +10,8 @@ use crate::BufferPool;
 
 /// The smallest buffer that is read into.
 const READ_BYTES_MIN: usize = 64 * 1024;
-/// How far past the end of a large frame a read may go. Bytes past the end may have to be moved to the front later.
+/// How far past the end of a large frame a read may go. Bytes past the end may have to be moved to the front
+/// later.
 const READ_PAST_FRAME_BYTES: usize = 4 * 1024;
 /// Size of a frame's length prefix.
 const PREFIX_BYTES: usize = 4;
@@ -34,7 +35,8 @@ pub enum FrameError {
     },
 }
 
-/// What the sender speaks, where it is plainly not Kafka's protocol: the first bytes of others read as huge sizes.
+/// What the sender speaks, where it is plainly not Kafka's protocol: the first bytes of others read as huge
+/// sizes.
 fn other_protocol(size: usize) -> &'static str {
     match &u32::try_from(size).unwrap_or(0).to_be_bytes() {
         b"GET " | b"HEAD" | b"POST" | b"PUT " | b"OPTI" => "; the client speaks HTTP",
@@ -87,7 +89,8 @@ impl Inbound {
         debug_assert!(self.end <= self.buffer.len());
     }
 
-    /// Cuts off the next complete frame and returns where its bytes lie (without the prefix), if it has arrived whole.
+    /// Cuts off the next complete frame and returns where its bytes lie (without the prefix), if it has
+    /// arrived whole.
     ///
     /// # Errors
     /// When the length prefix cannot be that of a frame. The stream cannot be read further.
@@ -133,7 +136,8 @@ impl Inbound {
         Ok(Some(size))
     }
 
-    /// How far the next read should go: as far as the buffer reaches, or little past the end of a large frame.
+    /// How far the next read should go: as far as the buffer reaches, or little past the end of a large
+    /// frame.
     fn wanted_end(&self) -> Result<usize, FrameError> {
         let plain = self.start + READ_BYTES_MIN;
         let Some(size) = self.announced_size()? else { return Ok(plain) };

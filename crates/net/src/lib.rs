@@ -1,11 +1,13 @@
 //! Sockets: listening, dialling, TLS, framing and sending.
 //!
-//! This is the only crate that names sockets. The rest of Klamm sees a [`Network`] (the seam that a simulation
-//! replaces), [`Stream`]s, and two buffers: [`Inbound`] cuts frames out of what a peer sends, [`Outbound`] holds what
-//! is to be sent, part of it as slices of files that leave straight from the page cache.
+//! This is the only crate that names sockets. The rest of Klamm sees a [`Network`] (the seam that a
+//! simulation replaces), [`Stream`]s, and two buffers: [`Inbound`] cuts frames out of what a peer sends,
+//! [`Outbound`] holds what is to be sent, part of it as slices of files that leave straight from the page
+//! cache.
 //!
 //! Invariants:
-//! - A frame's announced length never allocates memory: an inbound buffer grows with the bytes that have arrived.
+//! - A frame's announced length never allocates memory: an inbound buffer grows with the bytes that have
+//!   arrived.
 //! - Bytes leave in the order in which they were queued, whether they come from memory or from a file.
 //! - An idle connection holds no buffer ([`BufferPool`]).
 

@@ -86,7 +86,8 @@ impl Accepted {
     }
 }
 
-/// Sizes of a socket's kernel buffers in bytes; none leaves it to the kernel, which adapts them to the connection.
+/// Sizes of a socket's kernel buffers in bytes; none leaves it to the kernel, which adapts them to the
+/// connection.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct SocketBuffers {
     /// What may be sent and not yet acknowledged.

@@ -1,4 +1,4 @@
-//! What is to be sent: bytes from memory with slices of files between them.
+//! The send queue: bytes from memory with slices of files between them.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -12,8 +12,8 @@ use crate::Stream;
 
 /// The memory kept by an outbound buffer that has nothing to send.
 const IDLE_BYTES_MAX: usize = 16 * 1024;
-/// What is sent of files before the thread's other connections get their turn. A megabyte takes a third of a millisecond, which somebody who
-/// waits for a record would notice.
+/// What is sent of files before the thread's other connections get their turn. A megabyte takes a third of a
+/// millisecond, which somebody who waits for a record would notice.
 const TURN_BYTES: usize = 256 * 1024;
 
 /// A file that parts of answers are sent from.
@@ -115,8 +115,8 @@ impl Outbound {
     /// Sends until everything is sent, with a break after every so many bytes of files.
     ///
     /// # Errors
-    /// Those of the socket or the file; `UnexpectedEof` when a file is shorter than its slice. The connection is of no
-    /// use afterwards, because the peer cannot tell where the next answer begins.
+    /// Those of the socket or the file; `UnexpectedEof` when a file is shorter than its slice. The connection
+    /// is of no use afterwards, because the peer cannot tell where the next answer begins.
     pub fn poll_send(&mut self, stream: &mut Stream, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let mut turn_bytes = 0;
         loop {

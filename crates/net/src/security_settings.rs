@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
-/// Names and values of security settings. `{:?}` prints only the names, since values include passwords and keys.
+/// Names and values of security settings. `{:?}` prints only the names, since values include passwords and
+/// keys.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct SecuritySettings(BTreeMap<String, String>);
 

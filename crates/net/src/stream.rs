@@ -28,7 +28,8 @@ pub enum Stream {
 impl Stream {
     /// Reads into `buffer`; 0 means that the peer will send no more.
     ///
-    /// After a read that did not fill the buffer, a socket is taken for empty without another call to see that it is.
+    /// After a read that did not fill the buffer, a socket is taken for empty without another call to see
+    /// that it is.
     pub fn poll_read(&mut self, cx: &mut Context<'_>, buffer: &mut [u8]) -> Poll<io::Result<usize>> {
         let mut read = ReadBuf::new(buffer);
         match self {
@@ -39,8 +40,8 @@ impl Stream {
         Poll::Ready(Ok(read.filled().len()))
     }
 
-    /// Sends some of `bytes`. `more` says that something follows at once, so that a packet need not leave yet.
-    /// Call [`Stream::poll_flush`] after the last write.
+    /// Sends some of `bytes`. `more` says that something follows at once, so that a packet need not leave
+    /// yet. Call [`Stream::poll_flush`] after the last write.
     pub fn poll_write(&mut self, cx: &mut Context<'_>, bytes: &[u8], more: bool) -> Poll<io::Result<usize>> {
         match self {
             Stream::Tcp(socket) => poll_socket(socket, cx, |socket| send(socket, bytes, more)),

@@ -56,7 +56,8 @@ fn dependency(group: &str, artifact: &str, version: &str) -> String {
     )
 }
 
-/// The folder of these jars, fetched first if it is not there. A folder counts once its mark `.done` stands in it.
+/// The folder of these jars, fetched first if it is not there. A folder counts once its mark `.done` stands
+/// in it.
 pub fn fetch(peers: &Path, jars: &Jars) -> Result<PathBuf, String> {
     fetch_step(Command::new("java").arg("-version"), "java is needed")?;
     let kafka = peers.join("kafka");

@@ -1,7 +1,8 @@
-//! The software that conformance, chaos and benchmarks run: Apache Kafka, foreign clients, and Klamm's own binary.
+//! The software that conformance, chaos and benchmarks run: Apache Kafka, foreign clients, and Klamm's own
+//! binary.
 //!
-//! Foreign software is fetched from its registry on first use, into [`folder`]. Errors are sentences for the person who
-//! started the run.
+//! Foreign software is fetched from its registry on first use, into [`folder`]. Errors are sentences for the
+//! person who started the run.
 
 use std::env;
 use std::path::PathBuf;

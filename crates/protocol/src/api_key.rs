@@ -1,4 +1,4 @@
-//! API keys: what a request's number means.
+//! API keys, the numbers of requests.
 
 use std::fmt;
 

@@ -1,7 +1,8 @@
 //! Kafka's wire protocol: frames, headers, every request and response, and every stored record.
 //!
 //! The message types are generated from `schema/` when the crate is built. They borrow from the frame they
-//! are decoded from, and one type serves all versions of its message: what a version lacks holds its default.
+//! are decoded from. One type serves all versions of its message; a field that a version lacks holds its
+//! default.
 //!
 //! Invariants:
 //! - Decoding never panics, and never allocates more than a small multiple of the bytes it was given

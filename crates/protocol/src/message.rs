@@ -1,4 +1,4 @@
-//! What all messages have in common.
+//! The traits of all messages.
 
 use std::fmt;
 

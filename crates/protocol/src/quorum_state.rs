@@ -1,4 +1,4 @@
-//! The file `quorum-state`: what a voter must remember across restarts, as one line of JSON.
+//! The file `quorum-state`: a voter's election state, as one line of JSON.
 //!
 //! The names are those of [`QuorumStateData`] with a small first letter, ids are base64 text, and
 //! `data_version` says the version: 1 where the quorum runs kraft.version 1, else 0.

@@ -1,4 +1,4 @@
-//! Reading values from bytes that nobody vouches for.
+//! Reading values from untrusted bytes.
 
 use std::borrow::Cow;
 

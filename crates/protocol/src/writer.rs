@@ -58,8 +58,8 @@ impl Writer {
         &self.gaps
     }
 
-    /// Takes the error codes written so far, [`NONE`](ErrorCode::NONE) left out, in their order: what an answer
-    /// reports, whatever its type.
+    /// Takes the error codes written so far, [`NONE`](ErrorCode::NONE) left out, in their order: what an
+    /// answer reports, whatever its type.
     pub fn take_error_codes(&mut self) -> Vec<ErrorCode> {
         std::mem::take(&mut self.error_codes)
     }

@@ -1,4 +1,4 @@
-//! What DescribeQuorum shows.
+//! The quorum as DescribeQuorum shows it.
 
 use crate::quorum::Quorum;
 use crate::role::{Progress, Role};

@@ -1,4 +1,4 @@
-//! Elections: who may be voted for, and how votes are gathered.
+//! Elections: granting and counting votes.
 
 use klamm_protocol::ErrorCode;
 
@@ -8,7 +8,8 @@ use crate::quorum::Quorum;
 use crate::role::{Role, Votes};
 
 impl Quorum {
-    /// Answers a request for a vote. The answer must not leave before the outputs are done: a vote is given for good.
+    /// Answers a request for a vote. The answer must not leave before the outputs are done: a vote is given
+    /// for good.
     pub fn handle_vote(&mut self, now_ms: i64, request: &VoteRequest) -> (VoteResponse, Vec<Output>) {
         let mut outputs = Vec::new();
         let result = self.try_vote(now_ms, request, &mut outputs);

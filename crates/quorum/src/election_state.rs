@@ -1,4 +1,5 @@
-//! What must survive a restart so that no replica votes twice in an epoch: the contents of the `quorum-state` file.
+//! The contents of the `quorum-state` file. They survive a restart, so that no replica votes twice in an
+//! epoch.
 
 use klamm_protocol::Uuid;
 use serde_json::{Value, json};

@@ -81,7 +81,8 @@ impl Quorum {
         }
     }
 
-    /// Fetches from the leader; from any voter, to learn who leads, while there is none or it does not answer.
+    /// Fetches from the leader; from any voter, to learn who leads, while there is none or it does not
+    /// answer.
     pub(crate) fn send_fetch(&mut self, now_ms: i64, outputs: &mut Vec<Output>) {
         if self.log.flushed_offset < self.log.end_offset
             || self.links.values().any(|link| matches!(link, Link::Waiting(_)))
@@ -115,8 +116,8 @@ impl Quorum {
         free.get(index as usize).copied()
     }
 
-    /// Takes the answer to a Fetch. Batches that do not continue the log, or come from a later epoch, are dropped: the driver appends only
-    /// what [`Output::AppendFetched`] names.
+    /// Takes the answer to a Fetch. Batches that do not continue the log, or come from a later epoch, are
+    /// dropped: the driver appends only what [`Output::AppendFetched`] names.
     pub fn handle_fetch_response(&mut self, now_ms: i64, from: i32, response: &Fetched) -> Vec<Output> {
         let mut outputs = Vec::new();
         self.answered(from);
@@ -142,7 +143,8 @@ impl Quorum {
         match &response.contents {
             FetchedContents::Batches(batches) => {
                 self.take_batches(batches, outputs);
-                // The leader may have committed more than is here. Only now is it known that this log is the beginning of the leader's.
+                // The leader may have committed more than is here. Only now is it known that this log is the
+                // beginning of the leader's.
                 self.raise_high_watermark(response.high_watermark.min(self.log.end_offset), outputs);
             }
             FetchedContents::Diverging(end) => self.truncate_to(*end, outputs),
@@ -194,7 +196,8 @@ impl Quorum {
         }
     }
 
-    /// A snapshot was loaded: the log is empty and goes on where it ends. Its level of `kraft.version` and voters are in force.
+    /// A snapshot was loaded: the log is empty and goes on where it ends. Its level of `kraft.version` and
+    /// voters are in force.
     pub fn on_snapshot_loaded(
         &mut self,
         now_ms: i64,

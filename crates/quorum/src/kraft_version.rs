@@ -1,7 +1,8 @@
 //! Raising `kraft.version` from 0 to 1 (KIP-853): from then on the voters are in the log, and may change.
 //!
-//! At level 0 they are those of the settings, of which only ids and addresses are known. Each voter describes itself to every new leader,
-//! which remembers that while it leads; once all have, the level can be raised, and what they said becomes the first VotersRecord.
+//! At level 0 they are those of the settings, of which only ids and addresses are known. Each voter describes
+//! itself to every new leader, which remembers that while it leads; once all have, the level can be raised,
+//! and what they said becomes the first VotersRecord.
 
 use std::cmp::Ordering;
 
@@ -56,8 +57,8 @@ impl Quorum {
         Ok(vec![self.append_control(records)])
     }
 
-    /// Takes note of what a voter of the settings says of itself, its directory included. Nothing is written, and a later leader does not
-    /// know it.
+    /// Takes note of what a voter of the settings says of itself, its directory included. Nothing is written,
+    /// and a later leader does not know it.
     pub(crate) fn note_description(&mut self, now_ms: i64, voter: VoterNode) -> Result<(), VoterChangeError> {
         let id = voter.key.id;
         let is_other_voter = id != self.config.local.key.id && self.current_voters().get(id).is_some();

@@ -15,8 +15,8 @@ use crate::role::{Leader, Progress, Role};
 use crate::voters::{ReplicaKey, VoterSet};
 
 impl Quorum {
-    /// Reserves offsets for `count` records of the controller, which the driver appends there in one batch, flushes, and reports by
-    /// [`Self::on_log_flushed`].
+    /// Reserves offsets for `count` records of the controller, which the driver appends there in one batch,
+    /// flushes, and reports by [`Self::on_log_flushed`].
     pub fn append(&mut self, count: usize) -> Result<AppendSlot, NotLeader> {
         if !self.is_leader() {
             return Err(NotLeader);
@@ -68,7 +68,8 @@ impl Quorum {
         Output::AppendControl { base_offset, epoch, records }
     }
 
-    /// The leader change; and where the voters are only in the formatting snapshot, or this node's own description is old, the voters.
+    /// The leader change; and where the voters are only in the formatting snapshot, or this node's own
+    /// description is old, the voters.
     fn epoch_start_records(&self, granting: Vec<i32>) -> Vec<ControlRecord> {
         let voter = |voter_id| Voter { voter_id, ..Voter::default() };
         let mut records = vec![ControlRecord::LeaderChange(LeaderChangeMessage {
@@ -91,8 +92,9 @@ impl Quorum {
         records
     }
 
-    /// Answers a Fetch of a voter or an observer. Records are the driver's to read, up to the end offset answered; with none to read and no
-    /// error it may wait, and ask again when the log grew or the high watermark moved.
+    /// Answers a Fetch of a voter or an observer. Records are the driver's to read, up to the end offset
+    /// answered; with none to read and no error it may wait, and ask again when the log grew or the high
+    /// watermark moved.
     pub fn handle_fetch(&mut self, now_ms: i64, request: &FetchRequest) -> (FetchReply, Vec<Output>) {
         let mut outputs = Vec::new();
         let result = self.try_fetch(now_ms, request, &mut outputs);
@@ -126,7 +128,8 @@ impl Quorum {
         }
     }
 
-    /// Whether this node may answer as the leader of the epoch: also for FetchSnapshot, and for what changes the voters.
+    /// Whether this node may answer as the leader of the epoch: also for FetchSnapshot, and for what changes
+    /// the voters.
     pub fn check_leads(&self, epoch: i32) -> Result<(), ErrorCode> {
         match epoch.cmp(&self.epoch) {
             std::cmp::Ordering::Less => Err(ErrorCode::FENCED_LEADER_EPOCH),
@@ -136,7 +139,8 @@ impl Quorum {
         }
     }
 
-    /// Whether a replica in `epoch` may load a snapshot from this node, which has to lead. A voter that does is heard.
+    /// Whether a replica in `epoch` may load a snapshot from this node, which has to lead. A voter that does
+    /// is heard.
     pub fn handle_fetch_snapshot(
         &mut self,
         now_ms: i64,
@@ -182,7 +186,8 @@ impl Quorum {
         }
     }
 
-    /// What a majority has flushed is committed, from the first record of this epoch on (records of earlier ones go with it).
+    /// What a majority has flushed is committed, from the first record of this epoch on (records of earlier
+    /// ones go with it).
     pub(crate) fn advance_high_watermark(&mut self, now_ms: i64, outputs: &mut Vec<Output>) {
         let Role::Leader(leader) = &self.role else { return };
         let voters = self.current_voters();
@@ -225,7 +230,8 @@ impl Quorum {
         leader.voters.get(&id).or_else(observer).and_then(|progress| progress.end_offset)
     }
 
-    /// Steps down, so that another voter can take over before its fetches time out: what a leader does before it stops.
+    /// Steps down, so that another voter can take over before its fetches time out: what a leader does before
+    /// it stops.
     pub fn resign(&mut self, now_ms: i64) -> Vec<Output> {
         let mut outputs = Vec::new();
         if self.is_leader() {

@@ -1,4 +1,5 @@
-//! What the machine knows of the metadata log: where it begins and ends, and where each epoch begins in it. The bytes are the driver's.
+//! The machine's view of the metadata log: its start and end offsets, and the start of each epoch. The bytes
+//! are the driver's.
 //!
 //! Invariants: epochs and their start offsets both rise; `start ≤ high watermark ≤ end` and `flushed ≤ end`.
 

@@ -1,4 +1,5 @@
-//! What quorum nodes say to each other, without the parts of the wire that are always the same. [`crate::wire`] translates.
+//! Messages between quorum nodes, without the parts of the wire that are always the same. [`crate::wire`]
+//! translates.
 
 use klamm_metadata::snapshot::SnapshotId;
 use klamm_protocol::ErrorCode;
@@ -19,7 +20,8 @@ pub enum Request {
     Fetch(FetchRequest),
 }
 
-/// Asks for a vote. A pre-vote (KIP-996) changes nothing at the voter, so that a node that was cut off disturbs nobody.
+/// Asks for a vote. A pre-vote (KIP-996) changes nothing at the voter, so that a node that was cut off
+/// disturbs nobody.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VoteRequest {
     /// Whom the request is for.
@@ -67,7 +69,8 @@ pub struct FetchRequest {
     pub offset: i64,
     /// The epoch of its last record.
     pub last_fetched_epoch: i32,
-    /// Up to where it knows records to be committed, −1 while unknown; the largest number where it does not say (before version 18).
+    /// Up to where it knows records to be committed, −1 while unknown; the largest number where it does not
+    /// say (before version 18).
     pub high_watermark: i64,
 }
 
@@ -105,7 +108,8 @@ pub struct VoteResponse {
 /// What a leader has for one that fetches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FetchAnswer {
-    /// Records from the offset asked for up to this end, maybe none: the caller may wait for more before it answers.
+    /// Records from the offset asked for up to this end, maybe none: the caller may wait for more before it
+    /// answers.
     Records {
         /// The log's end.
         end_offset: i64,

@@ -1,4 +1,4 @@
-//! What the driver has to do.
+//! The machine's outputs, which the driver carries out.
 
 use klamm_metadata::ControlRecord;
 use klamm_metadata::snapshot::SnapshotId;
@@ -7,11 +7,12 @@ use crate::election_state::ElectionState;
 use crate::log_state::OffsetAndEpoch;
 use crate::message::Request;
 
-/// One thing to do. Outputs of a step are carried out in their order, and a response returned beside them leaves after all of them.
+/// One thing to do. Outputs of a step are carried out in their order, and a response returned beside them
+/// leaves after all of them.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Output {
-    /// Write the `quorum-state` file, and have it on disk before anything that follows in this step leaves the node: a vote that is
-    /// forgotten could be cast twice.
+    /// Write the `quorum-state` file, and have it on disk before anything that follows in this step leaves
+    /// the node: a vote that is forgotten could be cast twice.
     PersistElectionState(ElectionState),
     /// Cut the log: it ends at `end_offset` from here on.
     Truncate {
@@ -27,22 +28,25 @@ pub enum Output {
         /// The records.
         records: Vec<ControlRecord>,
     },
-    /// Append the batches that the response being handled brought, in that range. Flush them, then report by `on_log_flushed`: only what a
-    /// follower has flushed counts as replicated, so the next Fetch leaves after that.
+    /// Append the batches that the response being handled brought, in that range. Flush them, then report by
+    /// `on_log_flushed`: only what a follower has flushed counts as replicated, so the next Fetch leaves
+    /// after that.
     AppendFetched {
         /// Offset of the first record.
         base_offset: i64,
         /// Offset after the last record.
         end_offset: i64,
     },
-    /// Send a request. What comes back goes to the `handle_…_response` of its kind, or to `on_request_failed`.
+    /// Send a request. What comes back goes to the `handle_…_response` of its kind, or to
+    /// `on_request_failed`.
     Send {
         /// The node to send it to.
         to: i32,
         /// The request.
         request: Request,
     },
-    /// Load a snapshot from the leader, then call `on_snapshot_loaded`; `on_request_failed` if it cannot be had.
+    /// Load a snapshot from the leader, then call `on_snapshot_loaded`; `on_request_failed` if it cannot be
+    /// had.
     FetchSnapshot {
         /// The leader.
         from: i32,
@@ -53,7 +57,8 @@ pub enum Output {
     HighWatermark(i64),
     /// Somebody else leads, or nobody, or this node does.
     Leadership(Leadership),
-    /// The leader lacks what is committed here, so that one of the two has lost what it had flushed. Stop the node: neither log may be cut.
+    /// The leader lacks what is committed here, so that one of the two has lost what it had flushed. Stop the
+    /// node: neither log may be cut.
     CommittedIsMissing {
         /// Where the leader's log parts from this one.
         leader_end: OffsetAndEpoch,
@@ -65,7 +70,8 @@ pub enum Output {
 /// Who leads, as the rest of the node should see it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Leadership {
-    /// This node leads, and has committed everything that was written before its epoch: a controller can start from the committed image.
+    /// This node leads, and has committed everything that was written before its epoch: a controller can
+    /// start from the committed image.
     Leading {
         /// The epoch.
         epoch: i32,

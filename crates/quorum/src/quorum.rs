@@ -1,4 +1,4 @@
-//! The machine itself: what it is made of, how it starts, how it moves between roles.
+//! The machine itself: its state, its start, and its changes of role.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,8 @@ use crate::voters::{ReplicaKey, VoterNode, VoterSet};
 pub struct QuorumConfig {
     /// This node as a voter would be described.
     pub local: VoterNode,
-    /// Ids that stand for addresses of nodes whose own ids are not known, all negative: who to ask for the leader besides the voters.
+    /// Ids that stand for addresses of nodes whose own ids are not known, all negative: who to ask for the
+    /// leader besides the voters.
     pub bootstrap_ids: Vec<i32>,
     /// How long without a leader before a voter stands for election; up to as much again is added at random.
     pub election_timeout_ms: i64,
@@ -49,7 +50,8 @@ pub struct QuorumStart {
     pub voters: VoterSet,
     /// Offset of the VotersRecord they are from; −1 for the formatting snapshot or the settings.
     pub voters_offset: i64,
-    /// Earlier voters that truncating the log could bring back, oldest first, with the offsets of their records.
+    /// Earlier voters that truncating the log could bring back, oldest first, with the offsets of their
+    /// records.
     pub older_voters: Vec<(i64, VoterSet)>,
 }
 
@@ -127,7 +129,8 @@ impl Quorum {
         (quorum, outputs)
     }
 
-    /// Goes on where the node stopped. Who led before resigns: its epoch may hold records that it did not flush.
+    /// Goes on where the node stopped. Who led before resigns: its epoch may hold records that it did not
+    /// flush.
     fn resume(&mut self, now_ms: i64, election: &ElectionState, outputs: &mut Vec<Output>) {
         let local = self.config.local.key;
         if election.epoch < self.log.last_epoch() {
@@ -226,7 +229,8 @@ impl Quorum {
         self.current_voters().contains(self.config.local.key)
     }
 
-    /// Everything before it is known by this leader to be committed; −1 while it knows nothing, and where this node does not lead.
+    /// Everything before it is known by this leader to be committed; −1 while it knows nothing, and where
+    /// this node does not lead.
     pub fn leader_high_watermark(&self) -> i64 {
         match &self.role {
             Role::Leader(leader) => leader.high_watermark.unwrap_or(-1),
@@ -307,8 +311,9 @@ impl Quorum {
         outputs
     }
 
-    /// A request failed, and the process that should have answered is known to be gone. One that follows it looks for another leader without
-    /// waiting for the fetch timeout; the pre-vote keeps those from harm who still hear it.
+    /// A request failed, and the process that should have answered is known to be gone. One that follows it
+    /// looks for another leader without waiting for the fetch timeout; the pre-vote keeps those from harm who
+    /// still hear it.
     pub fn on_node_gone(&mut self, now_ms: i64, id: i32) -> Vec<Output> {
         let wait_ms = self.turn_ms(id);
         match &mut self.role {
@@ -326,7 +331,8 @@ impl Quorum {
         self.on_request_failed(now_ms, id)
     }
 
-    /// Takes note of a control record in the log, appended here or fetched: from `offset` on its voters or level are in force.
+    /// Takes note of a control record in the log, appended here or fetched: from `offset` on its voters or
+    /// level are in force.
     pub fn on_control_record(&mut self, offset: i64, record: &ControlRecord) {
         match record {
             ControlRecord::Voters(record) => {
@@ -348,7 +354,8 @@ impl Quorum {
         }
     }
 
-    /// Takes note of a snapshot of this node that is complete on disk; the log may then lose what is before `log_start_offset`.
+    /// Takes note of a snapshot of this node that is complete on disk; the log may then lose what is before
+    /// `log_start_offset`.
     pub fn on_snapshot_written(&mut self, id: klamm_metadata::snapshot::SnapshotId, log_start_offset: i64) {
         self.log.add_snapshot(id);
         if log_start_offset > self.log.start_offset {
@@ -374,8 +381,8 @@ impl Quorum {
         }
     }
 
-    /// Whether this node may stand for election: also while its removal is in the log but not committed, for it may be the only one that
-    /// has the log to lead the rest through it.
+    /// Whether this node may stand for election: also while its removal is in the log but not committed, for
+    /// it may be the only one that has the log to lead the rest through it.
     pub(crate) fn may_stand(&self) -> bool {
         let is_pending = |offset: i64| offset >= self.high_watermark;
         let mut newest_first = self.voters.iter().rev();
@@ -399,8 +406,8 @@ impl Quorum {
         EpochInfo { error, epoch: self.epoch, leader_id: self.leader_id() }
     }
 
-    /// How long this voter waits for its turn to stand where all know that there is no leader and that node `gone` will not be it. They stand
-    /// one after the other: two that stand at once take each other's votes.
+    /// How long this voter waits for its turn to stand where all know that there is no leader and that node
+    /// `gone` will not be it. They stand one after the other: two that stand at once take each other's votes.
     fn turn_ms(&self, gone: i32) -> i64 {
         let local = self.config.local.key.id;
         let rank = self.current_voters().ids().filter(|&voter| voter != gone && voter < local).count();
@@ -429,7 +436,8 @@ impl Quorum {
         leader_id: Option<i32>,
         outputs: &mut Vec<Output>,
     ) {
-        // A voter that waited for its election timeout goes on waiting: a higher epoch alone is no sign of a leader.
+        // A voter that waited for its election timeout goes on waiting: a higher epoch alone is no sign of a
+        // leader.
         let waited = match &self.role {
             Role::Unattached { election_deadline_ms, .. } | Role::Candidate { election_deadline_ms, .. } => {
                 Some(*election_deadline_ms)
@@ -529,7 +537,8 @@ impl Quorum {
         if contradicts || epoch > self.epoch && leader_id == Some(local) {
             return false;
         }
-        // One that asks for votes because it lost this leader is not talked back by those who have not noticed yet.
+        // One that asks for votes because it lost this leader is not talked back by those who have not
+        // noticed yet.
         let has_lost_it = matches!(self.role, Role::Prospective { .. }) && known.is_some();
         let follows = matches!(self.role, Role::Follower(_) | Role::Leader(_) | Role::Resigned { .. });
         match leader_id {
@@ -569,7 +578,8 @@ impl Quorum {
     }
 }
 
-/// Of two states in one step only the later has to reach the disk, unless something leaves the node between them.
+/// Of two states in one step only the later has to reach the disk, unless something leaves the node between
+/// them.
 fn drop_superseded_state(outputs: &mut Vec<Output>) {
     let is_state = |output: &Output| matches!(output, Output::PersistElectionState(_));
     let leaves = |output: &Output| matches!(output, Output::Send { .. });

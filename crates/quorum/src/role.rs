@@ -1,4 +1,4 @@
-//! What a replica is in an epoch.
+//! A replica's role in an epoch.
 //!
 //! ```text
 //! Unattached ──election timeout──▶ Prospective ──majority would vote──▶ Candidate ──majority voted──▶ Leader
@@ -6,7 +6,8 @@
 //!      │  └─leader found─▶ Follower ─┘      └──────election timeout────────┘                          │ quorum lost,
 //!      └───────────────────────────────────────election timeout────────────────────── Resigned ◀──────┘ or stopping
 //! ```
-//! A higher epoch makes any of them a Follower of its leader, or Unattached. Replicas that do not vote are only ever Unattached or Follower.
+//! A higher epoch makes any of them a Follower of its leader, or Unattached. Replicas that do not vote are
+//! only ever Unattached or Follower.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,5 @@
-//! Voters come and go one at a time (KIP-853): each change is a VotersRecord, in force as soon as it is in the log, and done once committed.
+//! Voters come and go one at a time (KIP-853): each change is a VotersRecord, in force as soon as it is in
+//! the log, and done once committed.
 
 use klamm_metadata::ControlRecord;
 use thiserror::Error;
@@ -41,7 +42,8 @@ pub enum VoterChangeError {
 }
 
 impl Quorum {
-    /// Makes an observer that has caught up a voter. The change is done when the high watermark reaches the offset returned.
+    /// Makes an observer that has caught up a voter. The change is done when the high watermark reaches the
+    /// offset returned.
     pub fn add_voter(
         &mut self,
         now_ms: i64,
@@ -62,7 +64,8 @@ impl Quorum {
         Ok(self.change_voters(now_ms, self.current_voters().with(voter)))
     }
 
-    /// Whether a voter with this id may be added now, as far as can be said before it was asked what it supports.
+    /// Whether a voter with this id may be added now, as far as can be said before it was asked what it
+    /// supports.
     pub fn check_addition(&self, id: i32) -> Result<(), VoterChangeError> {
         self.check_change_allowed()?;
         match self.current_voters().get(id) {
@@ -71,7 +74,8 @@ impl Quorum {
         }
     }
 
-    /// Takes a voter's vote away. A leader that removes itself leads until that is committed, then steps down.
+    /// Takes a voter's vote away. A leader that removes itself leads until that is committed, then steps
+    /// down.
     pub fn remove_voter(
         &mut self,
         now_ms: i64,
@@ -87,7 +91,8 @@ impl Quorum {
         Ok(self.change_voters(now_ms, self.current_voters().without(key.id)))
     }
 
-    /// Replaces a voter's endpoints and levels. With `kraft.version` 0 the leader only remembers them, and the voter's directory.
+    /// Replaces a voter's endpoints and levels. With `kraft.version` 0 the leader only remembers them, and
+    /// the voter's directory.
     pub fn update_voter(
         &mut self,
         now_ms: i64,

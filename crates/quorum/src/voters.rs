@@ -1,4 +1,4 @@
-//! Who votes: replicas by id and directory, and the set of them in force.
+//! Voters: replicas by id and directory, and the voter set in force.
 
 use std::collections::BTreeMap;
 

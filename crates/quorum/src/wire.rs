@@ -1,5 +1,5 @@
-//! Between the machine's messages and Kafka's. Every one of them names the one topic and partition there is; a request that names another
-//! is refused.
+//! Between the machine's messages and Kafka's. Every one of them names the one topic and partition there is;
+//! a request that names another is refused.
 
 mod membership;
 mod snapshot;
@@ -64,8 +64,8 @@ fn leader_id(id: i32) -> Option<i32> {
     (id >= 0).then_some(id)
 }
 
-/// The leader as others are told of it: only with where it listens. A replica of Kafka's ends at once when it hears of a leader without an
-/// address, and whoever has its own way to the leader will hear from that.
+/// The leader as others are told of it: only with where it listens. A replica of Kafka's ends at once when it
+/// hears of a leader without an address, and whoever has its own way to the leader will hear from that.
 fn reachable<'a>(info: &EpochInfo, leader: Option<&'a NodeAddress>) -> Option<&'a NodeAddress> {
     leader.filter(|leader| info.leader_id == Some(leader.id))
 }
@@ -297,7 +297,8 @@ impl EpochInfo {
 }
 
 impl FetchRequest {
-    /// Reads a request of version 13 or later; an error for one that is not about the metadata log. Waits and sizes are the caller's.
+    /// Reads a request of version 13 or later; an error for one that is not about the metadata log. Waits and
+    /// sizes are the caller's.
     pub fn from_wire(request: &WireFetchRequest<'_>) -> Result<Self, ErrorCode> {
         let topic = sole(&request.topics)?;
         let partition = sole(&topic.partitions)?;

@@ -4,8 +4,8 @@ use std::borrow::Cow;
 
 use crate::{BatchHeader, TimestampType, crc_shift};
 
-/// A batch that may be appended, once its base offset and leader epoch are stamped into it. The header is held
-/// apart, so that stamping and writing (`pwritev` of header and body) copy no records.
+/// A batch that may be appended, once its base offset and leader epoch are stamped into it. The header is
+/// held apart, so that stamping and writing (`pwritev` of header and body) copy no records.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AcceptedBatch<'a> {
     header: BatchHeader,

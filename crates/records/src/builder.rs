@@ -19,7 +19,8 @@ pub struct NewRecord<'a> {
     pub headers: &'a [Header<'a>],
 }
 
-/// Collects records into one batch. Deltas are relative to the first record's timestamp and to the base offset.
+/// Collects records into one batch. Deltas are relative to the first record's timestamp and to the base
+/// offset.
 #[derive(Debug, Clone)]
 pub struct BatchBuilder {
     header: BatchHeader,
@@ -37,8 +38,8 @@ impl BatchBuilder {
         Self::with_header(BatchHeader { base_offset, last_offset_delta: -1, ..BatchHeader::default() })
     }
 
-    /// A batch that takes the place of another, for compaction: same offsets, producer, epoch, flags and codec,
-    /// and whichever of its records are appended. Without any it becomes an empty batch.
+    /// A batch that takes the place of another, for compaction: same offsets, producer, epoch, flags and
+    /// codec, and whichever of its records are appended. Without any it becomes an empty batch.
     pub fn rewriting(header: &BatchHeader) -> Self {
         let append_time = header.attributes.timestamp_type() == TimestampType::LogAppendTime;
         let attributes = header.attributes.with_delete_horizon(false);
@@ -114,8 +115,8 @@ impl BatchBuilder {
         self
     }
 
-    /// Sets when the batch's tombstones and markers may go, in milliseconds (KIP-534). To be called before the first
-    /// record: timestamps become relative to it.
+    /// Sets when the batch's tombstones and markers may go, in milliseconds (KIP-534). To be called before
+    /// the first record: timestamps become relative to it.
     #[must_use]
     pub fn delete_horizon_ms(mut self, horizon_ms: i64) -> Self {
         debug_assert!(self.is_empty(), "records already refer to the base timestamp");
@@ -204,8 +205,8 @@ impl BatchBuilder {
         self.seal()
     }
 
-    /// The batch of the records of another one, whose uncompressed `body` is taken as it is: their offsets have no gaps,
-    /// and their timestamps are relative to that of the first.
+    /// The batch of the records of another one, whose uncompressed `body` is taken as it is: their offsets
+    /// have no gaps, and their timestamps are relative to that of the first.
     pub(crate) fn finish_encoded(
         mut self,
         body: &[u8],

@@ -1,8 +1,8 @@
 //! The codecs of batch bodies, in Kafka's framings, both ways.
 //!
-//! Compression takes a whole body. Decompression is incremental ([`Inflater`]): each step appends at most one block
-//! of the codec to a buffer, so that nobody needs to know, or believe, how large a body becomes. Contexts that
-//! are costly to create (gzip, zstd) are kept for the thread's next batch.
+//! Compression takes a whole body. Decompression is incremental ([`Inflater`]): each step appends at most one
+//! block of the codec to a buffer, so a body's claimed size is never trusted. Contexts that are costly to
+//! create (gzip, zstd) are kept for the thread's next batch.
 
 mod gzip;
 mod lz4;
@@ -30,8 +30,8 @@ impl Codec {
         Self { compression, level }
     }
 
-    /// The codec at another level: gzip −1 or 1–9, zstd −131072 to 22, lz4 1–17, of which 9 is the fast one, as in Kafka.
-    /// Levels out of range are brought into it.
+    /// The codec at another level: gzip −1 or 1–9, zstd −131072 to 22, lz4 1–17, of which 9 is the fast one,
+    /// as in Kafka. Levels out of range are brought into it.
     #[must_use]
     pub fn with_level(self, level: i32) -> Self {
         let level = match self.compression {

@@ -1,4 +1,4 @@
-//! Control records: what brokers and controllers write into logs beside the users' records.
+//! Control records, which brokers and controllers write into logs beside the users' records.
 
 use thiserror::Error;
 

@@ -1,7 +1,7 @@
-//! What a change of a batch's header does to its CRC, without reading the body.
+//! Updates a batch's CRC after a change of its header, without reading the body.
 //!
-//! CRC-32C is linear over GF(2): if the bytes in front of a body change their own CRC by `d`, the CRC of the whole
-//! changes by `d` times x to the power of the body's length in bits, modulo the polynomial.
+//! CRC-32C is linear over GF(2): if the bytes in front of a body change their own CRC by `d`, the CRC of the
+//! whole changes by `d` times x to the power of the body's length in bits, modulo the polynomial.
 
 /// The Castagnoli polynomial, bits reversed: the highest bit is the coefficient of x⁰.
 const POLYNOMIAL: u32 = 0x82f6_3b78;

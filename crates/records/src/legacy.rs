@@ -1,7 +1,7 @@
 //! Message sets of magic 0 and 1, which old logs still hold, and iteration over batches of any magic.
 //!
-//! A message is an entry of its own, or wraps a compressed message set in its value. The offsets in a wrapped set
-//! are absolute in magic 0 and relative in magic 1, where the wrapper has the offset of the last message.
+//! A message is an entry of its own, or wraps a compressed message set in its value. The offsets in a wrapped
+//! set are absolute in magic 0 and relative in magic 1, where the wrapper has the offset of the last message.
 
 use crate::codec::Inflater;
 use crate::stream::Stream;
@@ -248,8 +248,8 @@ impl WrappedSet {
     }
 }
 
-/// What the offsets within a wrapper are relative to. A magic 1 wrapper of offset 0 comes from old clients, which did
-/// not set it.
+/// What the offsets within a wrapper are relative to. A magic 1 wrapper of offset 0 comes from old clients,
+/// which did not set it.
 fn base_offset(wrapper: &LegacyBatch<'_>, last_inner_offset: i64) -> Option<i64> {
     if wrapper.magic == 0 || wrapper.offset == 0 {
         return Some(0);

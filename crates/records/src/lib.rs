@@ -1,15 +1,16 @@
-//! Record batches: what partitions are made of.
+//! Record batches, the content of partitions.
 //!
-//! A batch of format v2 is a 61-byte header ([`BatchHeader`]) and a body, the records, compressed as a whole or
-//! not at all. Everything here is a view over somebody else's bytes: nothing is copied unless a codec or a
+//! A batch of format v2 is a 61-byte header ([`BatchHeader`]) and a body, the records, compressed as a whole
+//! or not at all. All types here are views over the caller's bytes: nothing is copied unless a codec or a
 //! topic's settings demand it.
 //!
 //! Invariants:
-//! - Every length and count is checked against the bytes that are there before anything is allocated or skipped.
-//!   Bytes from outside lead to an error, never to a panic.
-//! - Decompression is incremental: memory follows the largest record, not the size of what a batch inflates to.
-//! - The CRC covers the header from the attributes on and the body, so the base offset and the leader epoch are
-//!   stamped into an accepted batch without a new CRC.
+//! - Every length and count is checked against the bytes that are there before anything is allocated or
+//!   skipped. Bytes from outside lead to an error, never to a panic.
+//! - Decompression is incremental: memory follows the largest record, not the size of what a batch inflates
+//!   to.
+//! - The CRC covers the header from the attributes on and the body, so the base offset and the leader epoch
+//!   are stamped into an accepted batch without a new CRC.
 
 mod accepted;
 mod attributes;

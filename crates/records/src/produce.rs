@@ -1,8 +1,8 @@
 //! Validation of what producers send, as the leader of a partition does it before the append.
 //!
 //! A batch is taken over as it came unless the topic's codec is another one or its offsets are not 0 to n−1;
-//! then it is rebuilt. Every record is looked at, as Kafka does, but none is kept: those of compressed batches
-//! are decompressed in passing.
+//! then it is rebuilt. Every record is validated, as in Kafka, but none is kept. Compressed batches are
+//! decompressed in passing.
 
 mod rebuild;
 
@@ -73,8 +73,8 @@ pub enum ProduceError {
     /// (UNKNOWN_SERVER_ERROR).
     #[error(transparent)]
     Records(RecordError),
-    /// Some records break the topic's rules (INVALID_TIMESTAMP if any does so by its timestamp, else INVALID_RECORD).
-    /// Of very many, the first thousand are listed.
+    /// Some records break the topic's rules (INVALID_TIMESTAMP if any does so by its timestamp, else
+    /// INVALID_RECORD). Of very many, the first thousand are listed.
     #[error("{} records of the batch are refused, the first: {}", .0.len(), .0[0])]
     Refused(Vec<RefusedRecord>),
 }
@@ -121,8 +121,8 @@ impl fmt::Display for RefusedRecord {
     }
 }
 
-/// Checks a partition's records of a Produce request: exactly one batch, which is returned as it is to be stamped and
-/// appended. Bytes of a partial batch behind it are left out, as Kafka does.
+/// Checks a partition's records of a Produce request: exactly one batch, which is returned as it is to be
+/// stamped and appended. Bytes of a partial batch behind it are left out, as Kafka does.
 pub fn validate_produce<'a>(
     bytes: &'a [u8],
     rules: &ProduceRules,
@@ -218,8 +218,8 @@ const REFUSED_MAX: usize = 1000;
 enum TimestampCheck {
     /// The broker sets the time: whatever the producer set is overwritten.
     None,
-    /// `now - before ..= now + after`, with Java's wrapping arithmetic. Where the producer claims LogAppendTime, which a batch does that is
-    /// sent on as it was read, the records must have a time.
+    /// `now - before ..= now + after`, with Java's wrapping arithmetic. Where the producer claims
+    /// LogAppendTime, which a batch does that is sent on as it was read, the records must have a time.
     Range { now_ms: i64, before_max_ms: i64, after_max_ms: i64, needs_time: bool },
     /// The producer claims LogAppendTime.
     Refuse,

@@ -37,7 +37,8 @@ impl<'a> Batch<'a> {
         Ok(Records { inner })
     }
 
-    /// The whole body uncompressed, to be iterated with [`RecordIter`]: for readers that keep many records at a time.
+    /// The whole body uncompressed, to be iterated with [`RecordIter`]: for readers that keep many records at
+    /// a time.
     pub fn decompress(&self, limits: DecompressLimits) -> Result<Cow<'a, [u8]>, RecordError> {
         match compression(self.header())? {
             Compression::None => Ok(Cow::Borrowed(self.body())),
@@ -184,7 +185,8 @@ impl<'a> Scan<'a> {
         Ok(Some(size))
     }
 
-    /// Consumes the rest of a record, `size` bytes that are available; they stay in the buffer until the next is read.
+    /// Consumes the rest of a record, `size` bytes that are available; they stay in the buffer until the next
+    /// is read.
     fn end(&mut self, size: usize) -> Result<(), RecordError> {
         self.index += 1;
         if self.index == self.count {

@@ -143,7 +143,8 @@ fn kraft_control_records_have_their_types() {
     assert_eq!(types("control-snapshot-footer"), [SnapshotFooter]);
 }
 
-/// The lines of `contents.txt` about a log file's batches, and about records that are not decoded further there.
+/// The lines of `contents.txt` about a log file's batches, and about records that are not decoded further
+/// there.
 fn expected(file: &str) -> Vec<String> {
     let text = std::fs::read_to_string(golden("files/contents.txt")).unwrap();
     let lines = text.lines().skip_while(|line| !line.starts_with(&format!("{file} ("))).skip(1);
@@ -268,7 +269,8 @@ fn every_damaged_byte_is_an_error_or_a_valid_view() {
                 let mut bad = bytes.clone();
                 bad[at] = value;
                 let Some(Ok(batch)) = any_batches(&bad).next() else { continue };
-                // Base offset and leader epoch are outside of the CRC; the length and the magic byte decide what is read.
+                // Base offset and leader epoch are outside of the CRC; the length and the magic byte decide
+                // what is read.
                 let covered = at >= 17 && value != bytes[at];
                 assert!(!covered || batch.check_crc().is_err(), "{name} byte {at}");
                 drain(&batch);

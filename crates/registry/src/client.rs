@@ -69,7 +69,8 @@ pub enum Error {
 }
 
 impl Client {
-    /// Takes one URL, or several with commas, which are tried in order. A URL may hold `user:password@` and `/contexts/NAME`.
+    /// Takes one URL, or several with commas, which are tried in order. A URL may hold `user:password@` and
+    /// `/contexts/NAME`.
     pub fn new(urls: &str) -> Result<Self, Error> {
         let node =
             |url: &str| Url::parse(url.trim()).ok().filter(|url| matches!(url.scheme(), "http" | "https"));

@@ -1,4 +1,5 @@
-//! Habits of Java's libraries that show in the API. Ids depend on a schema's exact text, so JSON is printed as Jackson prints it.
+//! Habits of Java's libraries that show in the API. Ids depend on a schema's exact text, so JSON is printed
+//! as Jackson prints it.
 
 use std::collections::{HashMap, HashSet};
 
@@ -10,7 +11,8 @@ pub(crate) fn json(value: &Value) -> String {
     print(value, None)
 }
 
-/// Prints a value that was parsed from `source`, numbers with their digits in `source`, as Java's `BigDecimal`.
+/// Prints a value that was parsed from `source`, numbers with their digits in `source`, as Java's
+/// `BigDecimal`.
 pub(crate) fn json_with_decimals(value: &Value, source: &str) -> String {
     print(value, Some(source.trim()))
 }
@@ -81,7 +83,8 @@ fn decimal(text: &str) -> String {
     }
 }
 
-/// Returns the distinct names in the order of a `HashSet`, which decides the order of some lists and messages.
+/// Returns the distinct names in the order of a `HashSet`, which decides the order of some lists and
+/// messages.
 pub(crate) fn hash_order<'a>(names: impl IntoIterator<Item = &'a String>) -> Vec<&'a str> {
     let mut seen = HashSet::new();
     let mut names: Vec<&str> =

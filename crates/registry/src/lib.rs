@@ -1,7 +1,8 @@
 //! A schema registry with Confluent's REST API, and serdes that use it.
 //!
-//! Applications use [`Client`], [`Serializer`] and [`Deserializer`]; `examples/orders.rs` shows them. [`Server`] runs a registry
-//! node. [`Registry`] is the machine inside it: requests in, responses and records out, without any I/O.
+//! Applications use [`Client`], [`Serializer`] and [`Deserializer`]; `examples/orders.rs` shows them.
+//! [`Server`] runs a registry node. [`Registry`] is the machine inside it: requests in, responses and records
+//! out, without any I/O.
 //!
 //! Invariants:
 //! - The state is what the topic replays to, and nothing else.

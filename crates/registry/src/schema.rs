@@ -29,7 +29,8 @@ impl fmt::Display for SchemaType {
     }
 }
 
-/// A schema's text with all that belongs to its identity. The fields stand in the order of the topic's records.
+/// A schema's text with all that belongs to its identity. The fields stand in the order of the topic's
+/// records.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Schema {

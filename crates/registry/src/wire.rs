@@ -1,4 +1,5 @@
-//! How a record names its schema: byte 0 and an id, or byte 1 and a guid, in front of the message or in a header.
+//! How a record names its schema: byte 0 and an id, or byte 1 and a guid, in front of the message or in a
+//! header.
 //!
 //! For Protobuf the indexes of the message in its file follow.
 

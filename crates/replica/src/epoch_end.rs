@@ -1,4 +1,4 @@
-//! Where a leader epoch ends, as leaders answer it.
+//! The end offset of a leader epoch, as leaders answer it.
 
 /// An epoch and the offset behind its last record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

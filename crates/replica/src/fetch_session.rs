@@ -1,8 +1,8 @@
 //! Incremental fetch sessions (KIP-227).
 //!
-//! A client that fetches thousands of partitions names them once. Its session keeps them, in the order in which they are to
-//! be served; later requests carry changes only, and answers carry only partitions with something new. A partition that
-//! yielded records goes to the end of the order, so that none starves.
+//! A client that fetches thousands of partitions names them once. Its session keeps them, in the order in
+//! which they are to be served; later requests carry changes only, and answers carry only partitions with
+//! something new. A partition that yielded records goes to the end of the order, so that none starves.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -156,7 +156,8 @@ impl FetchSessions {
     /// Decides what a request fetches. `new_id` is a random number from which a new session takes its id.
     ///
     /// # Errors
-    /// `FETCH_SESSION_ID_NOT_FOUND`, `INVALID_FETCH_SESSION_EPOCH` or `FETCH_SESSION_TOPIC_ID_ERROR`, for the answer's top.
+    /// `FETCH_SESSION_ID_NOT_FOUND`, `INVALID_FETCH_SESSION_EPOCH` or `FETCH_SESSION_TOPIC_ID_ERROR`, for the
+    /// answer's top.
     pub fn begin(
         &mut self,
         request: SessionRequest,
@@ -169,7 +170,8 @@ impl FetchSessions {
         }
     }
 
-    /// Notes what was answered and says, for each partition of the plan in its order, whether it is to be sent.
+    /// Notes what was answered and says, for each partition of the plan in its order, whether it is to be
+    /// sent.
     pub fn finish(&mut self, plan: &FetchPlan, answers: &[PartitionAnswer]) -> Vec<bool> {
         let session = self.sessions.get_mut(&plan.session_id());
         match (plan.kind, session) {
@@ -256,8 +258,8 @@ impl Session {
         session
     }
 
-    /// Whether this session may be evicted for a new one: after idling, or when it is no follower's and the new one is, or when
-    /// it has lived long enough and is not more worth keeping.
+    /// Whether this session may be evicted for a new one: after idling, or when it is no follower's and the
+    /// new one is, or when it has lived long enough and is not more worth keeping.
     fn may_give_way_to(&self, request: &SessionRequest, now_ms: i64) -> bool {
         let idle = now_ms - self.used_ms > EVICTION_MS;
         let outranked = request.privileged && !self.privileged;

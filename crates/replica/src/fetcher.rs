@@ -1,10 +1,11 @@
-//! The requests of one fetcher: what it asks one leader broker for, in an incremental session (KIP-227).
+//! The requests of one fetcher to one leader broker, in an incremental session (KIP-227).
 //!
-//! A fetcher follows many partitions that one broker leads. The first request names all of them; later ones name what changed, as long
-//! as both sides agree on the session. A partition that waits after an error is taken out of the session until its time has come.
+//! A fetcher follows many partitions that one broker leads. The first request names all of them; later ones
+//! name what changed, as long as both sides agree on the session. A partition that waits after an error is
+//! taken out of the session until its time has come.
 //!
-//! Invariants, checked by [`Fetcher::check_invariants`]: without a session nothing counts as sent; what counts as sent is what the leader
-//! has in the session once it has answered the latest request.
+//! Invariants, checked by [`Fetcher::check_invariants`]: without a session no partition counts as sent. The
+//! partitions that count as sent equal the leader's session once it has answered the latest request.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -108,7 +109,8 @@ impl Fetcher {
         self.partitions.remove(&key);
     }
 
-    /// Does not ask for a partition before a time, because of an error or because it is throttled; the latest of several counts.
+    /// Does not ask for a partition before a time, because of an error or because it is throttled; the latest
+    /// of several counts.
     pub fn delay(&mut self, key: FetchKey, not_before_ms: i64) {
         if let Some(followed) = self.partitions.get_mut(&key) {
             followed.not_before_ms = followed.not_before_ms.max(not_before_ms);
@@ -140,7 +142,8 @@ impl Fetcher {
         Some(request)
     }
 
-    /// The leader answered the latest request. False when the answer is of no use and a new session is asked for next.
+    /// The leader answered the latest request. False when the answer is of no use and a new session is asked
+    /// for next.
     ///
     /// `answered` are the partitions in the answer: to a request that asks for a session it has to name all.
     pub fn answered(

@@ -1,8 +1,8 @@
-//! What a partition's follower decides: where its log parts from the leader's, and where it goes on.
+//! The follower machine: it finds where its log diverges from the leader's, and the offset to fetch next.
 //!
-//! A follower asks for what comes after its log's end and says of which epoch its last record is. The leader answers with records, or
-//! with the place where the logs part (KIP-595); the follower cuts its log there and asks again. It never cuts to its high watermark:
-//! that may be behind what is committed (KIP-101).
+//! A follower asks for what comes after its log's end and says of which epoch its last record is. The leader
+//! answers with records, or with the place where the logs part (KIP-595); the follower cuts its log there and
+//! asks again. It never cuts to its high watermark: that may be behind what is committed (KIP-101).
 
 use crate::epoch_end::EpochEnd;
 
@@ -15,8 +15,8 @@ pub struct Truncation {
     pub is_final: bool,
 }
 
-/// Where a follower cuts its log that ends at `end_offset`, when the leader answers that the logs part at `leader`. `own` is the
-/// largest epoch in the follower's log at or below the leader's, and where it ends.
+/// Where a follower cuts its log that ends at `end_offset`, when the leader answers that the logs part at
+/// `leader`. `own` is the largest epoch in the follower's log at or below the leader's, and where it ends.
 pub fn truncation(leader: EpochEnd, own: Option<EpochEnd>, end_offset: i64) -> Truncation {
     match own {
         Some(own) if own.epoch == leader.epoch => {
@@ -45,7 +45,8 @@ pub enum OutOfRange {
     GoOn,
 }
 
-/// What a follower with a log that ends at `end_offset` does, when the leader's goes from `leader_start` to `leader_end`.
+/// What a follower with a log that ends at `end_offset` does, when the leader's goes from `leader_start` to
+/// `leader_end`.
 pub fn out_of_range(end_offset: i64, leader_start: i64, leader_end: i64) -> OutOfRange {
     if leader_end < end_offset {
         OutOfRange::Truncate { offset: leader_end }
@@ -71,7 +72,8 @@ mod tests {
             (end(3, 50), Some(end(3, 70)), 70, (50, true)),
             (end(3, 70), Some(end(3, 50)), 60, (50, true)),
             (end(3, 70), Some(end(3, 70)), 60, (60, true)),
-            // The follower has nothing of the leader's epoch: back to the end of the one before, and ask again.
+            // The follower has nothing of the leader's epoch: back to the end of the one before, and ask
+            // again.
             (end(4, 90), Some(end(2, 40)), 80, (40, false)),
             (end(4, 20), Some(end(2, 40)), 30, (30, false)),
             // No epochs are known.

@@ -1,4 +1,4 @@
-//! What a leader knows of one follower.
+//! A leader's view of one follower.
 
 use crate::leader::{FollowerFetch, LogPosition};
 
@@ -51,7 +51,8 @@ impl FollowerState {
         self.fetched_epoch = None;
     }
 
-    /// Who asks for the leader's end has caught up now; who asks for what was the end at its previous fetch had caught up then.
+    /// Who asks for the leader's end has caught up now; who asks for what was the end at its previous fetch
+    /// had caught up then.
     pub(crate) fn note_fetch(&mut self, fetch: FollowerFetch, moment: LogPosition) {
         if fetch.fetch_offset >= moment.end_offset {
             self.caught_up_ms = self.caught_up_ms.max(moment.now_ms);

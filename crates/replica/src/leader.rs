@@ -1,15 +1,17 @@
-//! What a partition's leader decides: which replicas are in sync, and which records are committed.
+//! The leader machine: it decides which replicas are in sync and which records are committed.
 //!
-//! The leader learns of its followers by what they fetch. A follower that asks for the leader's end has all there is; one that has not
-//! done so for `replica.lag.time.max.ms` leaves the in-sync replicas, and one that caught up joins them. Both are proposals to the
-//! controller (AlterPartition), of which one is on its way at a time.
+//! The leader learns of its followers by what they fetch. A follower that asks for the leader's end has all
+//! there is; one that has not done so for `replica.lag.time.max.ms` leaves the in-sync replicas, and one that
+//! caught up joins them. Both are proposals to the controller (AlterPartition), of which one is on its way at
+//! a time.
 //!
 //! Invariants:
-//! - The high watermark is at or below the end of every replica that is in the ISR or may be by the proposal on its way (the maximal
-//!   ISR): whichever of them is elected has what was acknowledged.
+//! - The high watermark is at or below the end of every replica that is in the ISR or may be by the proposal
+//!   on its way (the maximal ISR): whichever of them is elected has what was acknowledged.
 //! - It does not advance while the committed ISR is smaller than `min.insync.replicas` (KIP-966).
-//! - A proposal adds only replicas that have everything below the high watermark and below the start of this leader's epoch, whose
-//!   broker is neither fenced nor shutting down, and which fetched as the incarnation that is registered (KIP-903).
+//! - A proposal adds only replicas that have everything below the high watermark and below the start of this
+//!   leader's epoch, whose broker is neither fenced nor shutting down, and which fetched as the incarnation
+//!   that is registered (KIP-903).
 
 use std::collections::BTreeMap;
 
@@ -29,7 +31,8 @@ pub struct LogPosition {
     pub high_watermark: i64,
     /// Where the log ends.
     pub end_offset: i64,
-    /// Up to where the leader's own copy counts: the log's end, or what is flushed where records are to be flushed before they count.
+    /// Up to where the leader's own copy counts: the log's end, or what is flushed where records are to be
+    /// flushed before they count.
     pub own_offset: i64,
     /// `replica.lag.time.max.ms`.
     pub lag_time_max_ms: i64,
@@ -118,14 +121,14 @@ pub struct Leader {
     epoch_start_offset: i64,
     followers: BTreeMap<i32, FollowerState>,
     isr: Vec<i32>,
-    /// What is proposed and not yet decided, as it was sent. Sent again it says the same: the replicas that it adds were fit to join as
-    /// the incarnations that it names.
+    /// What is proposed and not yet decided, as it was sent. Sent again it says the same: the replicas that
+    /// it adds were fit to join as the incarnations that it names.
     pending: Option<IsrProposal>,
 }
 
 impl Leader {
-    /// The leader of a partition from now on. `broker_epoch` gives the epoch of a broker that may be in sync: registered, and
-    /// neither fenced nor shutting down.
+    /// The leader of a partition from now on. `broker_epoch` gives the epoch of a broker that may be in sync:
+    /// registered, and neither fenced nor shutting down.
     pub fn new(
         broker_id: i32,
         partition: &Partition,
@@ -188,13 +191,15 @@ impl Leader {
         (min_insync_replicas.max(0) as usize).min(self.followers.len() + 1)
     }
 
-    /// The least log start of all replicas that are there, `own` among them: what is below is gone everywhere.
+    /// The least log start of all replicas that are there, `own` among them: what is below is gone
+    /// everywhere.
     pub fn low_watermark(&self, own: i64) -> i64 {
         let present = self.followers.values().filter(|state| state.registered_epoch.is_some());
         present.map(|state| state.log_start_offset).fold(own, i64::min)
     }
 
-    /// The metadata has the partition like this, still led here. What is older than what is known changes nothing.
+    /// The metadata has the partition like this, still led here. What is older than what is known changes
+    /// nothing.
     pub fn update(
         &mut self,
         partition: &Partition,
@@ -203,7 +208,8 @@ impl Leader {
     ) -> LeaderStep {
         self.note_brokers(&broker_epoch);
         if partition.partition_epoch <= self.partition_epoch && partition.leader_epoch <= self.leader_epoch {
-            // Also when it is the same: a proposal on its way stays one, the controller may still carry it out.
+            // Also when it is the same: a proposal on its way stays one, the controller may still carry it
+            // out.
             return self.advance(moment);
         }
         self.partition_epoch = partition.partition_epoch;
@@ -262,7 +268,8 @@ impl Leader {
         LeaderStep { proposal, ..step }
     }
 
-    /// The controller answered a proposal. Unless that is the one on its way, the metadata was faster, and the answer changes nothing.
+    /// The controller answered a proposal. Unless that is the one on its way, the metadata was faster, and
+    /// the answer changes nothing.
     pub fn proposal_answered(
         &mut self,
         proposal: &IsrProposal,
@@ -301,7 +308,8 @@ impl Leader {
         assert!(!self.followers.contains_key(&self.broker_id), "nobody follows itself: {self:?}");
     }
 
-    /// Where epochs were passed over, somebody else may have led meanwhile, and the followers been cut: what they have is not known.
+    /// Where epochs were passed over, somebody else may have led meanwhile, and the followers been cut: what
+    /// they have is not known.
     fn start_epoch(&mut self, leader_epoch: i32, moment: LogPosition) {
         let had_all_along = leader_epoch == self.leader_epoch + 1;
         self.leader_epoch = leader_epoch;

@@ -1,4 +1,4 @@
-//! What the leader and the followers of a partition decide, as machines without I/O.
+//! The leader and the followers of a partition, as machines without I/O.
 //!
 //! - [`Leader`]: follower states, in-sync replicas, the high watermark.
 //! - [`follower`]: where a follower's log is cut, and where it goes on.

@@ -1,7 +1,8 @@
 //! How much was replicated of late, against a bound in bytes a second (KIP-73).
 //!
-//! Bytes are counted in windows of time, of which the latest few are kept; the rate is what is in them over the time since the oldest began.
-//! The bound is looked at before something is sent, and what is sent is counted whole: the rate swings around the bound.
+//! Bytes are counted in windows of time, of which the latest few are kept; the rate is what is in them over
+//! the time since the oldest began. The bound is looked at before something is sent, and what is sent is
+//! counted whole: the rate swings around the bound.
 
 use std::collections::VecDeque;
 
@@ -48,8 +49,8 @@ impl Throttle {
         self.within_bound_at_ms(now_ms) > now_ms
     }
 
-    /// The first millisecond at which the bound is kept again if nothing is sent until then; `now_ms` where it is kept. It is never later
-    /// than when all windows are forgotten.
+    /// The first millisecond at which the bound is kept again if nothing is sent until then; `now_ms` where
+    /// it is kept. It is never later than when all windows are forgotten.
     pub fn within_bound_at_ms(&mut self, now_ms: i64) -> i64 {
         self.forget_before(now_ms);
         let Some(&(oldest_ms, _)) = self.windows.front() else { return now_ms };

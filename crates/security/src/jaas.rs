@@ -82,7 +82,8 @@ pub fn parse(text: &str) -> Result<Vec<LoginModule>, JaasError> {
     Ok(modules)
 }
 
-/// Returns words, `=` and `;`, without comments. Text in quotation marks is one word, with backslash escapes as in Java.
+/// Returns words, `=` and `;`, without comments. Text in quotation marks is one word, with backslash escapes
+/// as in Java.
 fn tokens(text: &str) -> Result<Vec<String>, JaasError> {
     let mut tokens = Vec::new();
     let mut rest = text.chars().peekable();

@@ -1,8 +1,9 @@
 //! `sasl.kerberos.principal.to.local.rules`: user names made from Kerberos principals.
 //!
-//! `DEFAULT` takes the first component of a principal in the default realm. `RULE:[n:format](filter)s/from/to/g/L` applies to
-//! principals of `n` components: it fills `$0` (the realm), `$1` and `$2` into the format, requires the filter to match all of that,
-//! substitutes, and changes the case. All parts after the brackets are optional. The first rule that applies counts.
+//! `DEFAULT` takes the first component of a principal in the default realm.
+//! `RULE:[n:format](filter)s/from/to/g/L` applies to principals of `n` components: it fills `$0` (the realm),
+//! `$1` and `$2` into the format, requires the filter to match all of that, substitutes, and changes the
+//! case. All parts after the brackets are optional. The first rule that applies counts.
 
 use regex::Regex;
 use thiserror::Error;
@@ -48,7 +49,8 @@ impl KerberosRules {
         Ok(Self { default_realm: default_realm.to_owned(), rules: rules.collect::<Result<_, _>>()? })
     }
 
-    /// Returns the user name for `primary[/instance]@REALM`; `None` if no rule gives a name without `/` and `@`.
+    /// Returns the user name for `primary[/instance]@REALM`; `None` if no rule gives a name without `/` and
+    /// `@`.
     pub fn apply(&self, principal: &str) -> Option<String> {
         let (name, realm) = principal.split_once('@')?;
         let parts: Vec<_> = std::iter::once(realm).chain(name.split('/')).collect();

@@ -116,8 +116,8 @@ impl Rule {
     }
 }
 
-/// Replaces up to `limit` matches as Java does: an empty match may follow directly on another one. `None` if the
-/// replacement names a group that does not exist.
+/// Replaces up to `limit` matches as Java does: an empty match may follow directly on another one. `None` if
+/// the replacement names a group that does not exist.
 pub(crate) fn replace(pattern: &Regex, text: &str, replacement: &str, mut limit: usize) -> Option<String> {
     let (mut result, mut copied, mut from) = (String::new(), 0, 0);
     while from <= text.len() && limit > 0 {

@@ -1,4 +1,5 @@
-//! The clocks of the simulated machine. Both drift; somebody sets the wall clock now and then, the other one never.
+//! The clocks of the simulated machine. Both drift; somebody sets the wall clock now and then, the other one
+//! never.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};

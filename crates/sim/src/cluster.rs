@@ -1,7 +1,8 @@
 //! The nodes of a cluster as they come and go.
 //!
-//! Each node is down, starting, up or stopping. What takes its time (a start, a stop) goes on by itself; [`Cluster::turn`] waits for the
-//! next change and acts on it. So a node can die while it starts, and others go on meanwhile.
+//! Each node is down, starting, up or stopping. What takes its time (a start, a stop) goes on by itself;
+//! [`Cluster::turn`] waits for the next change and acts on it. So a node can die while it starts, and others
+//! go on meanwhile.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -48,7 +49,8 @@ struct Node {
     state: State,
     /// Counts its processes, so that what became of an earlier one is not taken for the current one's.
     life: u64,
-    /// What becomes of the disk when the machine goes down in the middle of an operation, and how long it stays down.
+    /// What becomes of the disk when the machine goes down in the middle of an operation, and how long it
+    /// stays down.
     fall: (Crash, u64),
     /// Its disk was put right, and it has not started since.
     is_healed: bool,
@@ -177,7 +179,8 @@ impl Cluster {
         }
     }
 
-    /// A node that cannot go on ends itself, and whoever looks after it has the disk repaired and starts it again.
+    /// A node that cannot go on ends itself, and whoever looks after it has the disk repaired and starts it
+    /// again.
     fn end_if_failed(&mut self, index: usize) {
         let State::Up(server) = &self.nodes[index].state else { return };
         if let Some(reason) = server.failure() {
@@ -258,7 +261,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// What becomes of the disk of a machine that went down in the middle of an operation; none if it did not.
+    /// What becomes of the disk of a machine that went down in the middle of an operation; none if it did
+    /// not.
     fn fallen(&self, index: usize) -> Option<Crash> {
         let node = &self.nodes[index];
         node.machine.disk.is_down().then_some(node.fall.0)

@@ -1,7 +1,8 @@
 //! The disk as one process sees it: the simulated disk, traced, and gone when the process is.
 //!
-//! The simulated disk outlives processes. What must die with one is this view of it: an operation of a dead process fails and changes
-//! nothing, and when the machine goes down in the middle of an operation, the process dies with it.
+//! The simulated disk outlives processes. What must die with one is this view of it: an operation of a dead
+//! process fails and changes nothing, and when the machine goes down in the middle of an operation, the
+//! process dies with it.
 
 use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;

@@ -1,10 +1,12 @@
 //! The whole broker on one thread from one seed.
 //!
-//! Production code of broker, log, coordinator, controller and client runs on a simulated network, disk, clock and source of random
-//! numbers, on one thread with virtual time. The seed decides what clients do and what goes wrong. While it runs, what the broker says is
-//! held against a model; afterwards everything is read again.
+//! Production code of broker, log, coordinator, controller and client runs on a simulated network, disk,
+//! clock and source of random numbers, on one thread with virtual time. The seed decides what clients do and
+//! what goes wrong. While it runs, what the broker says is held against a model; afterwards everything is
+//! read again.
 //!
-//! Invariant: the same seed does the same, byte for byte. Nothing here may look at real time, at addresses, or at the order of a hash map.
+//! Invariant: the same seed does the same, byte for byte. Nothing here may look at real time, at addresses,
+//! or at the order of a hash map.
 
 mod check;
 mod clock;

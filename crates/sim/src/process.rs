@@ -1,9 +1,11 @@
 //! The life of one broker process: its tasks, and the moment at which it is dead.
 //!
-//! A dead process does nothing any more: its tasks are not polled, its disk operations fail, its bytes go nowhere. It need not be told.
+//! A dead process does nothing any more: its tasks are not polled, its disk operations fail, its bytes go
+//! nowhere. It need not be told.
 //!
-//! A process runs its tasks itself: among those that are ready the dice pick the next one. So the order in which tasks were woken does
-//! not matter, and it must not: tokio's `watch` channels wake those who wait in an order that nobody can seed.
+//! A process runs its tasks itself: among those that are ready the dice pick the next one. So the order in
+//! which tasks were woken does not matter, and it must not: tokio's `watch` channels wake those who wait in
+//! an order that nobody can seed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;

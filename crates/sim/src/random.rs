@@ -1,5 +1,5 @@
-//! The random numbers of a simulation: one seed, and a stream of its own for each part, so that a part that asks for one number more
-//! does not change what the others get.
+//! The random numbers of a simulation: one seed, and a stream of its own for each part, so that a part that
+//! asks for one number more does not change what the others get.
 
 use std::ops::Range;
 use std::sync::Arc;

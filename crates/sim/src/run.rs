@@ -178,7 +178,8 @@ impl Run {
         self.until(began + Duration::from_millis(self.schedule.end_ms)).await.map(drop)
     }
 
-    /// Lets the cluster go on until a time. Returns whether the run is over, because something happened that must not.
+    /// Lets the cluster go on until a time. Returns whether the run is over, because something happened that
+    /// must not.
     async fn until(&mut self, time: Instant) -> Result<bool, String> {
         while !self.trace.is_violated() && !panics::any() {
             tokio::select! {
@@ -243,8 +244,9 @@ impl Run {
         self.cluster.start_all().await
     }
 
-    /// No more misfortunes: whatever state the nodes are in, a restart must bring them back. Those that run are restarted one after the
-    /// other: should all go down while one that lost records is still among the in-sync replicas, it may be the last known leader.
+    /// No more misfortunes: whatever state the nodes are in, a restart must bring them back. Those that run
+    /// are restarted one after the other: should all go down while one that lost records is still among the
+    /// in-sync replicas, it may be the last known leader.
     async fn recover(&mut self) -> Result<(), String> {
         self.trace.note("no more misfortunes");
         self.cluster.heal();

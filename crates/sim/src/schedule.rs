@@ -1,4 +1,5 @@
-//! What goes wrong, and when: drawn from the seed before a run begins, so that a run can be repeated without some of it.
+//! What goes wrong, and when: drawn from the seed before a run begins, so that a run can be repeated without
+//! some of it.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -127,7 +128,8 @@ struct Draw<'d> {
     /// How many more nodes may lose their power where nothing is killed; none where that is not restricted.
     power_losses: Option<u32>,
     is_durable: bool,
-    /// Where a power loss takes what one node has, others must not lose a directory, or count as having lost one.
+    /// Where a power loss takes what one node has, others must not lose a directory, or count as having lost
+    /// one.
     has_disk_faults: bool,
 }
 
@@ -244,8 +246,9 @@ impl Draw<'_> {
         }
     }
 
-    /// Without flushing, what one of several nodes has lost is safe on the others once, as long as those go on: a broker that did not stop in
-    /// order counts as one that may have lost its records, so where all did, one that has lost them may lead. Nobody has promised more.
+    /// Without flushing, what one of several nodes has lost is safe on the others once, as long as those go
+    /// on: a broker that did not stop in order counts as one that may have lost its records, so where all
+    /// did, one that has lost them may lead. Nobody has promised more.
     fn admitted(&mut self, wanted: Crash) -> Option<Crash> {
         if self.is_durable || self.may_lose_records {
             return Some(wanted);
@@ -264,7 +267,8 @@ impl Draw<'_> {
         chosen
     }
 
-    /// Nodes on one side cannot reach those on the other: both ways, or one way. Clients are with either side, or with both.
+    /// Nodes on one side cannot reach those on the other: both ways, or one way. Clients are with either
+    /// side, or with both.
     fn blocked(&self) -> Vec<(Party, Party)> {
         let away = self.some_nodes(1..self.nodes);
         let mut others: Vec<Party> =

@@ -6,7 +6,8 @@ use klamm_protocol::Uuid;
 
 use crate::network::Party;
 
-/// Where nodes of a cluster keep their data, the metadata log in the first. A single node has the first alone.
+/// Where nodes of a cluster keep their data, the metadata log in the first. A single node has the first
+/// alone.
 pub(crate) const LOG_DIRS: [&str; 2] = ["/data", "/data-1"];
 
 /// `min.insync.replicas` of a cluster of several nodes.

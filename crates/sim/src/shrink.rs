@@ -1,7 +1,8 @@
 //! Making a failing run shorter: without what is not needed for it to fail.
 //!
-//! Every step of the schedule and every client has random numbers of its own, so leaving one out changes the others only through what
-//! happens. Steps are left out in halves, quarters and so on down to single ones, then clients; whatever still fails is kept.
+//! Every step of the schedule and every client has random numbers of its own, so leaving one out changes the
+//! others only through what happens. Steps are left out in halves, quarters and so on down to single ones,
+//! then clients; whatever still fails is kept.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -9,7 +10,8 @@ use std::time::{Duration, Instant};
 use crate::run::{Outcome, Scenario, simulate};
 use crate::workload::client_count;
 
-/// The shortest scenario found in so much (real) time that fails as this one does, with its outcome. The scenario given must fail.
+/// The shortest scenario found in so much (real) time that fails as this one does, with its outcome. The
+/// scenario given must fail.
 pub fn shrunk(scenario: &Scenario, patience: Duration) -> (Scenario, Outcome) {
     let mut search =
         Search { best: scenario.clone(), outcome: simulate(scenario), deadline: Instant::now() + patience };

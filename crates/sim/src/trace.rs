@@ -1,7 +1,7 @@
 //! What happened in a run: a hash over everything, a readable history, and the violations.
 //!
-//! The hash covers every disk operation and every delivery of bytes, so two runs with the same hash did the same. The history has what
-//! a person wants to read; the details go into it only when asked for.
+//! The hash covers every disk operation and every delivery of bytes, so two runs with the same hash did the
+//! same. The history has what a person wants to read; the details go into it only when asked for.
 
 use std::fmt::{Display, Write};
 use std::hash::{DefaultHasher, Hash, Hasher};

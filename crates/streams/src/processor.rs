@@ -242,7 +242,8 @@ pub trait FixedKeyProcessor<K, V>: 'static {
         context: &FixedKeyContext<'_, K, Self::Value>,
     ) -> ProcessResult;
 
-    /// Handles a punctuation that this processor has scheduled. Forward only keys that this task has processed.
+    /// Handles a punctuation that this processor has scheduled. Forward only keys that this task has
+    /// processed.
     fn punctuate(
         &mut self,
         _id: PunctuationId,

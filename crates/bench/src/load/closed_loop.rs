@@ -1,4 +1,5 @@
-//! Closed loops: workers that ask again as soon as they are answered, and a measurement taken in their middle.
+//! Closed loops: workers that ask again as soon as they are answered, and a measurement taken in their
+//! middle.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;

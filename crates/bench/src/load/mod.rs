@@ -1,4 +1,5 @@
-//! Load on a broker: closed loops that keep it busy, and open loops that keep to a timetable whatever it does.
+//! Load on a broker: closed loops that keep it busy, and open loops that keep to a timetable whatever it
+//! does.
 
 mod closed_loop;
 mod open_loop;

@@ -1,5 +1,5 @@
-//! An open loop: requests leave by a timetable, and each is timed from when it was meant to leave. A broker that
-//! stalls is charged for all that would have been sent meanwhile (no coordinated omission).
+//! An open loop: requests leave by a timetable, and each is timed from when it was meant to leave. A broker
+//! that stalls is charged for all that would have been sent meanwhile (no coordinated omission).
 
 use std::io::Write;
 use std::net::{SocketAddr, TcpStream};

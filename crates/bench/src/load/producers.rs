@@ -37,8 +37,8 @@ impl ProduceLoad {
         measure(&[node.pid()], warm_up, counted, self.workers(node, topic, &all)?)
     }
 
-    /// Produces to the leaders of the topic's partitions until the counted phase is over; as many connections to each
-    /// node as the load has.
+    /// Produces to the leaders of the topic's partitions until the counted phase is over; as many connections
+    /// to each node as the load has.
     pub(crate) fn measure_cluster(
         &self,
         cluster: &Cluster,

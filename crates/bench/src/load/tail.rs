@@ -10,8 +10,8 @@ use crate::wire::{Connection, FetchRange, Fetcher, Topic};
 
 const RANGE: FetchRange = FetchRange { bytes_max: 1 << 20, wait_ms_max: 500 };
 
-/// Follows partition 0 of a new topic until all requests of the timetable, one record each and in order, have come
-/// out. The offset of a record is the number of its request.
+/// Follows partition 0 of a new topic until all requests of the timetable, one record each and in order, have
+/// come out. The offset of a record is the number of its request.
 pub(crate) fn follow(address: SocketAddr, topic: &Topic, timetable: Timetable) -> Result<Latencies> {
     let mut fetcher = Fetcher::new(Connection::open(address)?, topic, RANGE);
     let mut latencies = Latencies::new();

@@ -1,7 +1,7 @@
 //! A distributed Connect worker with Kafka's file source and sink and the JSON converter.
 //!
-//! The target is the worker; the broker is always Klamm. Each connector runs twice and the second run counts, so that the JVM
-//! has compiled its code.
+//! The target is the worker; the broker is always Klamm. Each connector runs twice and the second run counts,
+//! so that the JVM has compiled its code.
 
 use std::fs::{self, File};
 use std::io::{BufWriter, Read, Write};

@@ -78,7 +78,8 @@ fn run(stage: &Stage<'_>, load: &FetchLoad, batch_bytes: usize) -> Result<Readin
     })
 }
 
-/// Stores batches: in a broker by producing them, for the floor in its file. Gives their number in a partition.
+/// Stores batches: in a broker by producing them, for the floor in its file. Gives their number in a
+/// partition.
 fn store(stage: &Stage<'_>, node: &Node, topic: &Topic, batch: &PreparedBatch) -> Result<usize> {
     if stage.target != Target::Sendfile {
         return fill(node, topic, batch, stage.scale.fetched_topic_bytes);

@@ -99,7 +99,8 @@ pub(crate) struct Stage<'a> {
 }
 
 impl Stage<'_> {
-    /// The node that runs through all scenarios. A floor keeps nothing that is worth keeping warm: it is always new.
+    /// The node that runs through all scenarios. A floor keeps nothing that is worth keeping warm: it is
+    /// always new.
     pub(crate) fn node(&self) -> Result<Rc<Node>> {
         if self.target.is_floor() {
             return Ok(Rc::new(self.fresh(&[])?));
@@ -176,8 +177,8 @@ impl Stage<'_> {
     }
 }
 
-/// Waits until the files of a deleted topic are deleted too, so that the next turn does not share the disk with them.
-/// A broker that takes longer than a while is not waited for.
+/// Waits until the files of a deleted topic are deleted too, so that the next turn does not share the disk
+/// with them. A broker that takes longer than a while is not waited for.
 fn wait_until_gone(data: &Path, topic: &Topic) {
     let is_there = || {
         let names = fs::read_dir(data).into_iter().flatten().flatten().map(|entry| entry.file_name());

@@ -44,8 +44,8 @@ impl Shared {
         Ok(cluster)
     }
 
-    /// Keeps folders of very many files until the end of the run: ext4 does not give the inodes of deleted files away for
-    /// minutes, and looks at each of them in vain before it finds one for a new file.
+    /// Keeps folders of very many files until the end of the run: ext4 does not give the inodes of deleted
+    /// files away for minutes, and looks at each of them in vain before it finds one for a new file.
     pub(super) fn delete_at_the_end(&self, folders: impl IntoIterator<Item = TempDir>) {
         self.leftovers.borrow_mut().extend(folders);
     }

@@ -30,8 +30,8 @@ impl Cluster {
         self.nodes.iter_mut().try_for_each(|node| node.spawn(launcher))
     }
 
-    /// Runs all nodes until they accept connections, and each takes all of them for alive: replicas of a topic that is made earlier
-    /// would all be led by the first.
+    /// Runs all nodes until they accept connections, and each takes all of them for alive: replicas of a
+    /// topic that is made earlier would all be led by the first.
     pub(crate) fn start(&mut self, launcher: &Launcher) -> Result<()> {
         self.spawn(launcher)?;
         self.nodes.iter_mut().try_for_each(Node::wait_until_it_accepts)?;

@@ -1,5 +1,6 @@
-//! Apache Kafka, fetched as jars from Maven's registry into `$KLAMM_PEERS` (`~/.cache/klamm-peers`) on first use.
-//! Needs Java 17 and `mvn`. It runs with a heap of 1 GB and the collector that its own start script chooses.
+//! Apache Kafka, fetched as jars from Maven's registry into `$KLAMM_PEERS` (`~/.cache/klamm-peers`) on first
+//! use. Needs Java 17 and `mvn`. It runs with a heap of 1 GB and the collector that its own start script
+//! chooses.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

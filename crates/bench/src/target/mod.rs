@@ -60,7 +60,8 @@ pub(crate) struct Launcher {
 }
 
 impl Launcher {
-    /// A new node on a free port, with these settings besides the usual ones; runs once it accepts connections.
+    /// A new node on a free port, with these settings besides the usual ones; runs once it accepts
+    /// connections.
     pub(crate) fn launch(&self, target: Target, settings: &[(&str, &str)]) -> Result<Node> {
         let mut node = Node::create(self, target, (&Places::free(1)?, 0), settings)?;
         node.start(self)?;

@@ -148,7 +148,8 @@ impl Node {
         self.end(Signal::KILL)
     }
 
-    /// Ends the process as a crash would and gives the folder away, for the caller to say when its files are deleted.
+    /// Ends the process as a crash would and gives the folder away, for the caller to say when its files are
+    /// deleted.
     pub(crate) fn into_folder(mut self) -> Result<TempDir> {
         self.kill()?;
         let empty = TempDir::with_prefix("klamm-bench-").map_err(Failure::doing("a folder"))?;
@@ -236,8 +237,8 @@ impl Drop for Node {
     }
 }
 
-/// The same settings for Klamm and Kafka. Retention is looked at and files are deleted often enough for a measurement
-/// to see it.
+/// The same settings for Klamm and Kafka. Retention is looked at and files are deleted often enough for a
+/// measurement to see it.
 fn properties(places: &Places, index: usize, data: &Path, settings: &[(&str, &str)]) -> String {
     let Place { broker: address, controller } = places.0[index];
     let usual = format!(

@@ -1,5 +1,6 @@
-//! The null broker: what produce requests cost when a broker does nothing but read frames, check the CRC of the
-//! batches in them, append them to files, and answer what it was compiled to answer. Two threads with a runtime each.
+//! The null broker: what produce requests cost when a broker does nothing but read frames, check the CRC of
+//! the batches in them, append them to files, and answer what it was compiled to answer. Two threads with a
+//! runtime each.
 
 use std::collections::HashMap;
 use std::fs::File;
@@ -69,7 +70,8 @@ async fn serve_connection(mut stream: TcpStream, mut partitions: Partitions) -> 
             handled += frame::PREFIX_LEN + request.len();
         }
         inbound.drain(..handled);
-        // Reading a large frame up to its end and no further, there is nothing to move when the next one begins.
+        // Reading a large frame up to its end and no further, there is nothing to move when the next one
+        // begins.
         let frame_len = frame::size(&inbound, FRAME_BYTES_MAX)?.map_or(0, |len| frame::PREFIX_LEN + len);
         wanted = READ_BYTES.max(frame_len.saturating_sub(inbound.len()));
         inbound.reserve(wanted);

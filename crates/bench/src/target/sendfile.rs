@@ -1,4 +1,5 @@
-//! The `sendfile` floor: what fetch requests cost when every answer is a canned head and the next piece of one file.
+//! The `sendfile` floor: what fetch requests cost when every answer is a canned head and the next piece of
+//! one file.
 
 use std::fs::File;
 use std::io::{Read, Write};
@@ -15,7 +16,8 @@ use rustix::net::SendFlags;
 use crate::failure::{Failure, Result};
 
 const REQUEST_BYTES_MAX: usize = 64 << 10;
-/// Connections do not read the same pages as long as there are no more of them: partitions have pages of their own too.
+/// Connections do not read the same pages as long as there are no more of them: partitions have pages of
+/// their own too.
 const PARTS: u64 = 4;
 
 /// This program as a `sendfile` loop over a file.

@@ -32,7 +32,8 @@ impl Connection {
         Self::open_with_patience(address, ANSWER_TIME_MAX)
     }
 
-    /// Opens a connection that may be encrypted. Then [`Connection::stream`] and [`Connection::take_in`] must not be used.
+    /// Opens a connection that may be encrypted. Then [`Connection::stream`] and [`Connection::take_in`] must
+    /// not be used.
     pub(crate) fn open_to(endpoint: Endpoint) -> Result<Self> {
         let mut connection = Self::open(endpoint.address)?;
         if let Some(config) = endpoint.tls {

@@ -1,4 +1,5 @@
-//! Kafka's protocol as the load generators speak it: prepared frames out, frames in, as little work as possible.
+//! Kafka's protocol as the load generators speak it: prepared frames out, frames in, as little work as
+//! possible.
 
 mod batch;
 mod cluster;

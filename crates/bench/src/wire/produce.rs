@@ -52,7 +52,8 @@ pub(crate) fn check_produced(answer: &[u8]) -> Result<()> {
     partitions.try_for_each(|partition| accepted("Produce", partition.error_code))
 }
 
-/// Frames of one length in one piece of memory, sent over and over; any `depth` of them in a row lie side by side.
+/// Frames of one length in one piece of memory, sent over and over; any `depth` of them in a row lie side by
+/// side.
 pub(crate) struct FrameRing {
     bytes: Vec<u8>,
     frame_len: usize,

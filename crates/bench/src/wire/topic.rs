@@ -119,7 +119,8 @@ impl Topic {
         })
     }
 
-    /// Fails where a partition has fewer replicas in sync: what was acknowledged meanwhile had less to wait for.
+    /// Fails where a partition has fewer replicas in sync: what was acknowledged meanwhile had less to wait
+    /// for.
     pub(crate) fn check_in_sync(&self, address: SocketAddr, replicas: usize) -> Result<()> {
         let states = partition_states(&mut Connection::open(address)?, &self.name)?;
         match states.iter().position(|state| state.in_sync != replicas) {

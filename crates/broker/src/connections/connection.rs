@@ -1,8 +1,9 @@
 //! One client's connection: frames in, requests handled in order, answers out in the same order.
 //!
-//! Everything happens on one thread, in one future. Requests that are in the buffer are handled in one wake-up and their
-//! answers leave in one write. A request whose answer has to wait (a long poll, a join) keeps its place in the order of
-//! answers, but later requests are handled meanwhile; unless they must see its effect (a topic that is created).
+//! Everything happens on one thread, in one future. Requests that are in the buffer are handled in one
+//! wake-up and their answers leave in one write. A request whose answer has to wait (a long poll, a join)
+//! keeps its place in the order of answers, but later requests are handled meanwhile; unless they must see
+//! its effect (a topic that is created).
 
 use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
@@ -64,7 +65,8 @@ pub(crate) async fn serve(broker: Arc<Broker>, stream: Stream, peer: Peer, pool:
         })
         .await
     };
-    // Requests before the one that ends the connection are answered, as they are where they come one at a time.
+    // Requests before the one that ends the connection are answered, as they are where they come one at a
+    // time.
     if matches!(closed, Closed::Unauthenticated | Closed::Request(RequestError::LoginFailed(_))) {
         // Whoever tries passwords gets few answers.
         tokio::time::sleep(connection.failed_login_delay()).await;
@@ -190,7 +192,8 @@ impl Connection {
         }
     }
 
-    /// Handles the requests that have arrived whole, as long as there is room for their answers. False when some are left.
+    /// Handles the requests that have arrived whole, as long as there is room for their answers. False when
+    /// some are left.
     fn handle_frames(&mut self) -> Result<bool, Closed> {
         while self.may_handle() {
             let Some(range) = self.inbound.next_frame()? else { return Ok(true) };
@@ -199,7 +202,8 @@ impl Connection {
         Ok(false)
     }
 
-    /// Looks whether a quota keeps the connection from being read, and has the task woken when it no longer does.
+    /// Looks whether a quota keeps the connection from being read, and has the task woken when it no longer
+    /// does.
     fn poll_muted(&mut self, cx: &mut Context<'_>) {
         if let Some(until) = self.peer.muted_until.lock().take() {
             let until = self.muted.as_ref().map_or(until, |wait| wait.deadline().max(until));

@@ -1,7 +1,7 @@
 //! From a frame to its handler, and the table of what is served.
 //!
-//! The table is the only place that says which APIs exist here: what is not in it is not advertised, and a request for it closes the
-//! connection, as Kafka does.
+//! The table is the only list of the APIs that are served. Other APIs are not advertised, and a request for
+//! one closes the connection, as in Kafka.
 
 use std::sync::Arc;
 

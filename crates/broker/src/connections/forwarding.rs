@@ -1,8 +1,9 @@
 //! Requests that only the active controller carries out.
 //!
-//! A client may send them to any broker: one whose controller is active here carries them out, any other hands them on in an Envelope
-//! (KIP-590) and passes the answer's bytes back as they are. Whoever is asked may have lost its office; then its successor is asked, until
-//! the request's time is up. On a controller's listener there is no second attempt: the answer says that this is not the controller.
+//! A client may send them to any broker: one whose controller is active here carries them out, any other
+//! hands them on in an Envelope (KIP-590) and passes the answer's bytes back as they are. If the controller
+//! is no longer active, its successor is asked, until the request times out. On a controller's listener there
+//! is no second attempt: the answer says that this is not the controller.
 
 use std::future::Future;
 use std::net::IpAddr;

@@ -1,4 +1,5 @@
-//! The TLS handshake of an accepted connection. It runs on the connection's worker, so a slow client never holds up the listener.
+//! The TLS handshake of an accepted connection. It runs on the connection's worker, so a slow client never
+//! holds up the listener.
 
 use std::time::Duration;
 
@@ -10,7 +11,8 @@ use crate::connections::peer::Peer;
 use crate::limits::AUTHENTICATION_MS_MAX;
 use crate::security::authentication::Session;
 
-/// Returns the stream to serve, and gives the peer the principal of its certificate. `None` if the client is refused or gone.
+/// Returns the stream to serve, and gives the peer the principal of its certificate. `None` if the client is
+/// refused or gone.
 pub(super) async fn secure(broker: &Broker, stream: Stream, peer: &mut Peer) -> Option<Stream> {
     let security = broker.security.listener(&peer.listener)?;
     let Some(tls) = &security.tls else { return Some(stream) };

@@ -35,8 +35,8 @@ impl Drop for ConnectionPermit {
     }
 }
 
-/// Accepts connections for ever. Each goes to the next worker in turn. Where `max.connections` holds for the listener, a connection beyond
-/// it waits until another ends.
+/// Accepts connections for ever. Each goes to the next worker in turn. Where `max.connections` holds for the
+/// listener, a connection beyond it waits until another ends.
 pub(crate) async fn accept_all(
     broker: Arc<Broker>,
     mut listener: Box<dyn Listener>,

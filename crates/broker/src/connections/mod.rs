@@ -1,4 +1,4 @@
-//! What happens on a client's connection: accepting it, reading frames, finding each request's handler, answering.
+//! Client connections: accepting them, reading frames, finding each request's handler, answering.
 
 pub(crate) mod connection;
 pub(crate) mod connection_count;

@@ -1,4 +1,4 @@
-//! One request on its way through the broker: what a handler is given, and what it gives back.
+//! One request on its way through the broker: a handler's context and its outcome.
 
 use std::cell::Cell;
 use std::future::Future;
@@ -66,10 +66,11 @@ pub(crate) enum Outcome {
     Last(Response),
     /// The request has no answer (Produce with acks=0).
     Silent,
-    /// The answer comes when something else has happened. Later requests of the connection need not wait for it.
+    /// The answer comes when something else has happened. Later requests of the connection need not wait for
+    /// it.
     Later(LaterResponse),
-    /// The answer comes when the request is carried out, and later requests of the connection wait until it is: what they ask may depend
-    /// on it.
+    /// The answer comes when the request is carried out, and later requests of the connection wait until it
+    /// is: what they ask may depend on it.
     BlocksConnection(LaterResponse),
 }
 
@@ -211,7 +212,8 @@ impl<'c> RequestContext<'c> {
         )
     }
 
-    /// The same for a request of another node, which learns from the answer where there is no active controller.
+    /// The same for a request of another node, which learns from the answer where there is no active
+    /// controller.
     pub(crate) fn decide_for_node<R: NodeRequest>(&self, request: R) -> HandlerResult {
         let controller = self.broker.controller().clone();
         self.respond_later(async move {

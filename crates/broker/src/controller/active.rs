@@ -1,7 +1,8 @@
-//! The controller while this node leads the quorum: what it is asked to decide, what it decides by itself, and its coming and going.
+//! The active controller: requests, periodic decisions, activation and resignation.
 //!
-//! A controller begins with the image that every node has replayed, so a node that takes the lead over reads nothing again. When the lead
-//! is lost the controller goes, with what it had decided and nobody had committed; whoever waits for that learns that it is no controller.
+//! A controller begins with the image that every node has replayed, so a node that takes the lead over reads
+//! nothing again. When this node loses the lead, the controller is dropped with its uncommitted decisions.
+//! Waiting requests get NOT_CONTROLLER.
 
 use klamm_controller::{Appended, Controller, ControllerConfig, Step, bootstrap_records};
 use klamm_metadata::MetadataRecord;
@@ -45,8 +46,8 @@ impl Driver {
         Ok(())
     }
 
-    /// Writes a record that changes nothing: nodes whose metadata stands still are told from those that nothing happens to. A controller
-    /// that is the only node would write it for nobody.
+    /// Writes a record that changes nothing: nodes whose metadata stands still are told from those that
+    /// nothing happens to. A controller that is the only node would write it for nobody.
     fn end_idleness(&mut self, now_ms: i64) -> Result<(), DriverError> {
         let Some(controller) = &self.controller else { return Ok(()) };
         let own_id = self.parts.quorum.local().key.id;
@@ -59,7 +60,8 @@ impl Driver {
         self.append(vec![MetadataRecord::NoOp(NoOpRecord::default())], None)
     }
 
-    /// Appends the records of a decision and has `answer` called when they, or if there are none all before them, are committed.
+    /// Appends the records of a decision and has `answer` called when they, or if there are none all before
+    /// them, are committed.
     pub(super) fn append(
         &mut self,
         records: Vec<MetadataRecord<'static>>,

@@ -1,4 +1,4 @@
-//! What brokers ask the active controller, wherever it is.
+//! Requests of a broker to the active controller, on this node or another.
 
 use std::time::Duration;
 
@@ -20,7 +20,8 @@ use crate::peers::PeerError;
 /// How long to wait before asking again when nothing new is heard of the active controller.
 const RETRY_MS: u64 = 50;
 
-/// A request of a broker to the active controller. The controller decides it the same way whether it came over the wire or not.
+/// A request of a broker to the active controller. The controller decides it the same way whether it came
+/// over the wire or not.
 pub(crate) trait ControllerRequest: Request + Clone + Send + 'static {
     /// The controller's decision.
     fn decide(&self, controller: &mut Controller, step: &mut Step<'_>) -> Decision<Self::Response<'static>>;
@@ -46,8 +47,9 @@ pub(crate) struct ControllerUnavailable {
 }
 
 impl Broker {
-    /// Asks the active controller: in process when it is here, else over the wire. Keeps asking up to `timeout` while there is none, or
-    /// while the one that was asked says that it is not. What was asked may have been carried out although no answer came.
+    /// Asks the active controller: in process when it is here, else over the wire. Keeps asking up to
+    /// `timeout` while there is none, or while the one that was asked says that it is not. What was asked may
+    /// have been carried out although no answer came.
     ///
     /// # Errors
     /// When there is still no answer after `timeout`.
@@ -70,8 +72,8 @@ impl Broker {
         answer.ok_or_else(|| ControllerUnavailable { api: R::KEY, after_ms, last: last.into_inner() })
     }
 
-    /// Repeats `attempt` with the active controller until it yields an answer; `None` if the deadline passes first. An
-    /// attempt is dropped as soon as another controller becomes active.
+    /// Repeats `attempt` with the active controller until it yields an answer; `None` if the deadline passes
+    /// first. An attempt is dropped as soon as another controller becomes active.
     pub(crate) async fn until_controller_answers<T, F: Future<Output = Option<T>>>(
         &self,
         deadline: Instant,

@@ -1,4 +1,4 @@
-//! What the controller must know of settings, told from the one table.
+//! The controller's rules for settings, derived from the table of settings.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,7 +31,8 @@ fn scope(kind: ConfigResourceType) -> Option<Scope> {
 }
 
 impl ConfigRules for NodeConfigRules {
-    /// Against what all brokers have in common. What one broker has in its file is known to that broker alone.
+    /// Against what all brokers have in common. What one broker has in its file is known to that broker
+    /// alone.
     fn validate(
         &self,
         stored: &ConfigsImage,

@@ -1,8 +1,8 @@
 //! Brokers whose process is gone for certain are fenced at once; all others only when their session is over.
 //!
-//! Gone means that the broker's connection to this controller has ended, or that this controller has just taken over and has none yet, and
-//! that nobody listens on the broker's ports any more: its listeners are open as long as its process lives. A slow, paused or unreachable
-//! broker does not refuse connections.
+//! A broker is gone if it has no connection to this controller and all its ports refuse connections. Its
+//! listeners are open as long as its process lives. A slow, paused or unreachable broker does not refuse
+//! connections.
 
 use std::io;
 use std::sync::Arc;
@@ -17,7 +17,8 @@ use crate::controller::Unavailable;
 use crate::environment::Place;
 use crate::peers::PeerAddress;
 
-/// When a broker's ports are tried, in milliseconds after the one before: a process that dies closes its sockets one by one.
+/// When a broker's ports are tried, in milliseconds after the one before: a process that dies closes its
+/// sockets one by one.
 const TRIES_AFTER_MS: [u64; 4] = [0, 10, 50, 200];
 /// How long a dial may take. A port that does not answer is not one that refuses.
 const DIAL_MS_MAX: u64 = 1000;
@@ -59,7 +60,8 @@ fn others_alive(image: &MetadataImage, node_id: i32) -> Vec<Incarnation> {
     others.map(|other| Incarnation { broker_id: other.id, broker_epoch: other.epoch }).collect()
 }
 
-/// Fences the broker if all its ports refuse connections: one of them alone may be meant for networks that this node is not in.
+/// Fences the broker if all its ports refuse connections: one of them alone may be meant for networks that
+/// this node is not in.
 async fn fence_if_dead(broker: &Broker, incarnation: Incarnation) {
     for after_ms in TRIES_AFTER_MS {
         tokio::time::sleep(Duration::from_millis(after_ms)).await;

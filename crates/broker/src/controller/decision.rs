@@ -26,7 +26,8 @@ pub(crate) enum Request {
     DescribeQuorum(oneshot::Sender<Option<QuorumDescription>>),
     /// What other replicas of the metadata log ask.
     Replica(Box<ReplicaRequest>),
-    /// To give the lead of the quorum up; answered when the others know, or at once where there is nothing to give up.
+    /// To give the lead of the quorum up; answered when the others know, or at once where there is nothing to
+    /// give up.
     Resign(oneshot::Sender<()>),
 }
 
@@ -66,8 +67,8 @@ impl ControllerHandle {
         self.status.active().borrow().as_ref().map_or(-1, |active| active.node_id)
     }
 
-    /// The active controller; none while nobody is known to lead the quorum, or where the leader listens. One that is here is ready to
-    /// decide.
+    /// The active controller; none while nobody is known to lead the quorum, or where the leader listens. One
+    /// that is here is ready to decide.
     pub(crate) fn active_controller(&self) -> watch::Receiver<Option<ActiveController>> {
         self.status.active()
     }
@@ -139,7 +140,8 @@ impl ControllerHandle {
         self.status.replica()
     }
 
-    /// Gives the lead of the quorum up, if this node has it and there is somebody to take it. Returns when the others know.
+    /// Gives the lead of the quorum up, if this node has it and there is somebody to take it. Returns when
+    /// the others know.
     pub(crate) async fn resign(&self) {
         let (done, is_done) = oneshot::channel();
         if self.requests.send(Request::Resign(done)).is_ok() {

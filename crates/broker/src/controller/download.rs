@@ -1,6 +1,7 @@
 //! Loading a snapshot from the leader, piece by piece (KIP-630).
 //!
-//! The pieces go to a file of their own beside the snapshots, which gets its name once it is whole, checked and durable.
+//! The pieces go to a file of their own beside the snapshots, which gets its name once it is whole, checked
+//! and durable.
 
 use std::pin::Pin;
 use std::sync::Arc;

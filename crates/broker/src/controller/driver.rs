@@ -1,11 +1,12 @@
 //! The task that drives quorum, controller and metadata log.
 //!
-//! It alone touches them. Requests are decided one by one on the controller's state, which is ahead of the disk; their records are appended
-//! at once, and one flush at a time, on a helper thread, makes durable what was appended before it began. What the quorum then calls
-//! committed is replayed into the image, the image is published, and only then are the requests answered.
+//! It alone touches them. Requests are decided one by one on the controller's state, which is ahead of the
+//! disk; their records are appended at once, and one flush at a time, on a helper thread, makes durable what
+//! was appended before it began. Committed records are replayed into the image, the image is published, and
+//! only then are the requests answered.
 //!
-//! The loop waits for the disk only where the quorum's order asks for it (a vote, a log that is cut or replaced). Flushes, snapshots, publishing
-//! and other nodes' answers come back as its inputs.
+//! The loop waits for the disk only where the quorum's order asks for it (a vote, a log that is cut or
+//! replaced). Flushes, snapshots, publishing and other nodes' answers come back as its inputs.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::future::Future;
@@ -42,7 +43,8 @@ const TICK_MS: i64 = 500;
 
 /// Who is told of new images.
 pub(crate) trait Publisher {
-    /// Makes `image` the one that this node works with. `delta` says what changed since the one before; none for the first.
+    /// Makes `image` the one that this node works with. `delta` says what changed since the one before; none
+    /// for the first.
     fn publish(
         &mut self,
         image: Arc<MetadataImage>,
@@ -104,7 +106,8 @@ pub(crate) struct DriverParts {
     pub(crate) outbound: OutboundConfig,
     /// `controller.quorum.auto.join.enable`, on a controller.
     pub(crate) joins_automatically: bool,
-    /// How often a controller looks whether its vote is described as it should be: `controller.quorum.fetch.timeout.ms`.
+    /// How often a controller looks whether its vote is described as it should be:
+    /// `controller.quorum.fetch.timeout.ms`.
     pub(crate) joining_period_ms: i64,
     /// `controller.quorum.fetch.snapshot.max.bytes`.
     pub(crate) snapshot_piece_bytes_max: i32,
@@ -222,7 +225,8 @@ impl Driver {
         }
     }
 
-    /// For intervals: quorum, sessions and whatever is due now and then must not notice that the wall clock is set.
+    /// For intervals: quorum, sessions and whatever is due now and then must not notice that the wall clock
+    /// is set.
     pub(super) fn now_ms(&self) -> i64 {
         self.parts.environment.clock.monotonic_ms()
     }
@@ -284,7 +288,8 @@ impl Driver {
         Some(described.moved_by(self.timestamp_ms() - now_ms))
     }
 
-    /// Gives up the lead of the quorum. The only voter keeps it, and is done when the observers have caught up.
+    /// Gives up the lead of the quorum. The only voter keeps it, and is done when the observers have caught
+    /// up.
     async fn resign(&mut self, done: oneshot::Sender<()>) -> Result<(), DriverError> {
         if self.parts.quorum.is_leader() && self.parts.quorum.current_voters().len() > 1 {
             let outputs = self.parts.quorum.resign(self.now_ms());

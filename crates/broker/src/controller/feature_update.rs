@@ -1,4 +1,5 @@
-//! UpdateFeatures: the one request that both the controller and the quorum decide. `kraft.version` is the quorum's, all else the controller's.
+//! UpdateFeatures: the one request that both the controller and the quorum decide. `kraft.version` is the
+//! quorum's, all else the controller's.
 
 use klamm_controller::{Decision, FeatureUpdate, KRaftVersion};
 use klamm_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
@@ -7,7 +8,8 @@ use tokio::sync::oneshot;
 use super::driver::{Driver, DriverError};
 
 impl Driver {
-    /// Answers once everything is committed. Without an active controller the request is dropped, which tells whoever waits for it.
+    /// Answers once everything is committed. Without an active controller the request is dropped, which tells
+    /// whoever waits for it.
     pub(super) async fn update_features(
         &mut self,
         request: &UpdateFeaturesRequest<'_>,

@@ -24,7 +24,8 @@ pub(super) enum FetchedError {
         /// What is wrong.
         source: BatchError,
     },
-    /// A batch is intact, but cannot be understood: it is of newer software, or never was what a controller writes.
+    /// A batch is intact, but cannot be understood: it is of newer software, or never was what a controller
+    /// writes.
     #[error(transparent)]
     Records(#[from] LogBatchError),
 }
@@ -47,7 +48,8 @@ impl FetchedBatches {
     }
 }
 
-/// Reads an answer. Of a batch that is cut short at the end, and comes whole with the next Fetch, nothing is kept.
+/// Reads an answer. Of a batch that is cut short at the end, and comes whole with the next Fetch, nothing is
+/// kept.
 pub(super) fn read(response: FetchResponse<'static>) -> Result<(Fetched, FetchedBatches), FetchedError> {
     let mut topics = response.responses;
     let (Some(mut topic), true) = (topics.pop(), topics.is_empty()) else {

@@ -1,6 +1,6 @@
-//! What a controller asks the leader about its own vote (KIP-853): to describe it anew where it listens elsewhere by now, and, with
-//! `controller.quorum.auto.join.enable`, to be made a voter. With `kraft.version` 0 each leader has to be told once what its voters are: it
-//! writes nothing of it until the level is raised.
+//! A controller's requests about its own vote (KIP-853): it reports changed listeners to the leader and, with
+//! `controller.quorum.auto.join.enable`, asks to become a voter. With `kraft.version` 0 voters report to each
+//! new leader, because the log does not store them until the level is raised.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
@@ -119,7 +119,8 @@ impl Asking {
             }
             Wish::Remove(key) => Ok(self.call(&removal(*key, &self.cluster_id)).await?.error_code),
             Wish::Add => {
-                // Not until it is committed: the leader counts this node's vote for that, and this node fetches meanwhile.
+                // Not until it is committed: the leader counts this node's vote for that, and this node
+                // fetches meanwhile.
                 let endpoints = self.local.endpoints.clone();
                 let addition = AddVoter { key: self.local.key, endpoints, ack_when_committed: false };
                 let timeout_ms = self.timeout.as_millis() as i32;

@@ -1,7 +1,7 @@
 //! The high watermark that each replica of the metadata log has learnt.
 //!
-//! The only voter of a quorum has no successor. Before it stops, it waits until the observers know its last records to be
-//! committed. Otherwise they would list its fenced broker until it is back.
+//! The only voter of a quorum has no successor. Before it stops, it waits until the observers know its last
+//! records to be committed. Otherwise they would list its fenced broker until it is back.
 
 use std::collections::BTreeMap;
 

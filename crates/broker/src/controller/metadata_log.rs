@@ -1,4 +1,5 @@
-//! The metadata log on disk: the partition folder `__cluster_metadata-0`, with its snapshots and the `quorum-state` file.
+//! The metadata log on disk: the partition folder `__cluster_metadata-0`, with its snapshots and the
+//! `quorum-state` file.
 //!
 //! Offsets and epochs are decided by the quorum; here batches are written and read as they are.
 
@@ -122,7 +123,8 @@ pub(crate) struct MetadataLog {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
     log: Arc<Log>,
-    /// Where its recovery point is checkpointed: at once when the log is cut, since what comes next is not on the device.
+    /// Where its recovery point is checkpointed: at once when the log is cut, since what comes next is not on
+    /// the device.
     dirs: Arc<LogDirs>,
 }
 
@@ -148,8 +150,9 @@ impl MetadataLog {
         Ok(log)
     }
 
-    /// The log begins behind its oldest snapshot. One that ends before is left over from a node that stopped after it had cut the log: to
-    /// followers it would stand for the beginning of the log, which has another epoch.
+    /// The log begins behind its oldest snapshot. One that ends before is left over from a node that stopped
+    /// after it had cut the log: to followers it would stand for the beginning of the log, which has another
+    /// epoch.
     fn remove_superseded_snapshots(&self, latest: SnapshotId) -> Result<(), MetadataLogError> {
         let begin = self.log.log_start_offset().min(latest.end_offset);
         let mut superseded = self.snapshots()?.into_iter().filter(|id| id.end_offset < begin);
@@ -160,7 +163,8 @@ impl MetadataLog {
     fn is_behind(&self, snapshot: SnapshotId) -> bool {
         let (end_offset, epoch) = (self.log.log_end_offset(), self.log.latest_epoch());
         let is_older = epoch.is_some_and(|epoch| epoch < snapshot.epoch);
-        // What ends where the snapshot ends and has another epoch there is of a leader whose records were never committed.
+        // What ends where the snapshot ends and has another epoch there is of a leader whose records were
+        // never committed.
         let is_another =
             end_offset == snapshot.end_offset && epoch.is_some_and(|epoch| epoch != snapshot.epoch);
         end_offset < snapshot.end_offset || is_older || is_another
@@ -215,7 +219,8 @@ impl MetadataLog {
         Ok(self.log.flush(self.log.log_end_offset())?.recovery_point)
     }
 
-    /// Reads and decodes every batch from `offset` on. A clean stop leaves nothing to recover, so each is verified here.
+    /// Reads and decodes every batch from `offset` on. A clean stop leaves nothing to recover, so each is
+    /// verified here.
     pub(crate) fn batches_from(&self, mut offset: i64) -> Result<Vec<LogBatch>, MetadataLogError> {
         let mut decoded = Vec::new();
         loop {
@@ -272,7 +277,8 @@ impl MetadataLog {
         Snapshot::decode(&bytes).map_err(|source| MetadataLogError::Snapshot { path, source })
     }
 
-    /// The records that Kafka's storage tool has chosen for a new cluster, which it leaves beside the metadata log's folder.
+    /// The records that Kafka's storage tool has chosen for a new cluster, which it leaves beside the
+    /// metadata log's folder.
     pub(crate) fn load_kafka_bootstrap(&self) -> Result<Option<Snapshot>, MetadataLogError> {
         let path = self.dir.with_file_name(KAFKA_BOOTSTRAP_FILE);
         match disk::read_file(&*self.disk, &path, SNAPSHOT_BYTES_MAX) {
@@ -491,8 +497,8 @@ mod tests {
         }
     }
 
-    /// A snapshot that another node took is on disk, and the log that it replaces was not cut yet. What is appended behind the cut is not
-    /// on the device for the log having been there once up to beyond it.
+    /// A snapshot that another node took is on disk, and the log that it replaces was not cut yet. What is
+    /// appended behind the cut is not on the device for the log having been there once up to beyond it.
     #[test]
     fn a_log_that_a_snapshot_replaces_at_a_start_is_recovered_from_there() {
         let disk = SimulatedDisk::seeded(1);

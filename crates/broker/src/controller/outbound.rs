@@ -1,4 +1,5 @@
-//! The quorum's requests to other nodes: each runs as a task of its own, and what comes back is an input of the driver's loop.
+//! The quorum's requests to other nodes: each runs as a task of its own, and what comes back is an input of
+//! the driver's loop.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -121,8 +122,8 @@ impl Outbound {
         self.learned.retain(|&id, _| voters.get(id).is_none());
     }
 
-    /// Where a node listens, a bootstrap server's stand-in included. What a node was last heard to say of itself is newer than the voters'
-    /// description of it.
+    /// Where a node listens, a bootstrap server's stand-in included. What a node was last heard to say of
+    /// itself is newer than the voters' description of it.
     pub(super) fn address(&self, id: i32, voters: &VoterSet) -> Option<HostPort> {
         if id <= FIRST_BOOTSTRAP_ID {
             let index = usize::try_from(FIRST_BOOTSTRAP_ID - id).ok()?;
@@ -136,7 +137,8 @@ impl Outbound {
         self.learned.get(&id).cloned().or_else(described)
     }
 
-    /// Sends a request. Of several Fetches only the newest counts: an answer to an older one tells of a log that is no more.
+    /// Sends a request. Of several Fetches only the newest counts: an answer to an older one tells of a log
+    /// that is no more.
     pub(super) fn send(&mut self, to: i32, request: Request, voters: &VoterSet) {
         let mut fetch = 0;
         if matches!(request, Request::Fetch(_)) {

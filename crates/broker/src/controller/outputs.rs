@@ -173,7 +173,8 @@ impl Driver {
         Ok(self.loader.apply(records, provenance)?)
     }
 
-    /// Publishes the first image once it has all that is known to be committed: a node that was away for long does not act on what was.
+    /// Publishes the first image once it has all that is known to be committed: a node that was away for long
+    /// does not act on what was.
     pub(super) fn publish_first(&mut self) {
         let committed = match self.parts.quorum.is_leader() {
             true => Some(self.parts.quorum.high_watermark()),

@@ -1,5 +1,5 @@
-//! Elections that nobody asks for: leaders go back to the preferred replicas, and partitions that stay without one get an unclean leader
-//! where their topic allows it.
+//! Periodic elections: leadership goes back to the preferred replicas, and leaderless partitions get an
+//! unclean leader if their topic allows it.
 
 use klamm_config::BrokerConfig;
 use klamm_controller::Controller;

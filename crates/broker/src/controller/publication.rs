@@ -1,5 +1,5 @@
-//! Publishing what is committed, in the order of the log, beside the driver's loop: what a node does about an image may take long, and
-//! elections do not wait for it.
+//! Publishes committed images in log order. This runs beside the driver's loop, because applying an image may
+//! take long and elections must not wait for it.
 
 use std::sync::Arc;
 
@@ -20,7 +20,8 @@ pub(super) struct Publication {
     pub(super) answers: Vec<Answer>,
 }
 
-/// Publishes one after the other until the driver ends. Where too many wait, those in between are left out: the last one has it all.
+/// Publishes one after the other until the driver ends. Where too many wait, those in between are left out:
+/// the last one has it all.
 pub(super) async fn publish_all(
     mut publisher: impl Publisher,
     mut publications: mpsc::UnboundedReceiver<Publication>,

@@ -1,4 +1,4 @@
-//! What other replicas of the metadata log ask this one, and what tools ask its leader.
+//! Requests to this replica of the metadata log, from other replicas and from tools.
 
 use std::sync::Arc;
 
@@ -52,7 +52,8 @@ pub(crate) struct LeaderEndpoints {
 }
 
 impl LeaderEndpoints {
-    /// Returns the leader's address for a node that asked on this listener: others may speak another protocol.
+    /// Returns the leader's address for a node that asked on this listener: others may speak another
+    /// protocol.
     pub(crate) fn on(&self, listener: &str) -> Option<NodeAddress> {
         let endpoint = self.endpoints.iter().find(|endpoint| endpoint.name == listener)?;
         Some(NodeAddress { id: self.id, host: endpoint.host.clone(), port: endpoint.port })

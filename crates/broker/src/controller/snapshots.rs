@@ -78,8 +78,8 @@ impl SnapshotPolicy {
         self.has_new = true;
     }
 
-    /// What is to be done on disk now: a snapshot of what is committed, files to be removed, or nothing. The two times are the one for
-    /// intervals and the one that is written down.
+    /// What is to be done on disk now: a snapshot of what is committed, files to be removed, or nothing. The
+    /// two times are the one for intervals and the one that is written down.
     pub(super) fn next_job(
         &mut self,
         log: Arc<MetadataLog>,

@@ -1,4 +1,4 @@
-//! What others on this node may know of the quorum and the controller without asking the driver.
+//! The status of the quorum and the controller, readable without a request to the driver.
 
 use std::sync::atomic::{AtomicI16, Ordering};
 
@@ -40,7 +40,8 @@ pub(crate) struct ReplicaStatus {
     pub(crate) end_offset: i64,
     /// Everything before it is committed, as far as it knows.
     pub(crate) high_watermark: i64,
-    /// The same as a leader tells those that fetch: −1 while it knows nothing, and where this replica does not lead.
+    /// The same as a leader tells those that fetch: −1 while it knows nothing, and where this replica does
+    /// not lead.
     pub(crate) leader_high_watermark: i64,
 }
 
@@ -60,8 +61,8 @@ pub(crate) struct Status {
 }
 
 impl Status {
-    /// The active controller; none while nobody is known to lead the quorum, or where the leader listens. One that is here is ready to
-    /// decide.
+    /// The active controller; none while nobody is known to lead the quorum, or where the leader listens. One
+    /// that is here is ready to decide.
     pub(crate) fn active(&self) -> watch::Receiver<Option<ActiveController>> {
         self.active.subscribe()
     }

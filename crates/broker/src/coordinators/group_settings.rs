@@ -1,4 +1,4 @@
-//! What the group coordinator is told of the broker's settings.
+//! The group coordinator's settings, taken from the broker's.
 
 use klamm_config::BrokerConfig;
 use klamm_coordinator::assignor::ConsumerAssignor;

@@ -1,9 +1,9 @@
-//! What every coordinator has in common: a deterministic machine for each partition of an internal topic.
+//! The contract of all coordinators: a deterministic machine for each partition of an internal topic.
 //!
 //! The [driver](super::driver) serialises a machine's inputs and carries its outputs out:
 //! 1. it sends the answers of a [`Step`];
-//! 2. it appends the step's write, and reports the outcome with [`Machine::appended`] or [`Machine::append_failed`]
-//!    before any other input;
+//! 2. it appends the step's write, and reports the outcome with [`Machine::appended`] or
+//!    [`Machine::append_failed`] before any other input;
 //! 3. it calls [`Machine::committed`] when the partition's high watermark passes new records;
 //! 4. it calls [`Machine::on_timer`] at [`Machine::next_deadline_ms`].
 
@@ -39,8 +39,8 @@ pub(crate) trait Machine: Sized + Send + 'static {
     /// A machine that coordinates nothing and refuses each request with NOT_COORDINATOR.
     fn inactive(settings: Self::Settings) -> Self;
 
-    /// From now on records are replayed, and requests are refused with COORDINATOR_LOAD_IN_PROGRESS. This broker leads the
-    /// partition in this epoch.
+    /// From now on records are replayed, and requests are refused with COORDINATOR_LOAD_IN_PROGRESS. This
+    /// broker leads the partition in this epoch.
     fn start_loading(&mut self, leader_epoch: i32);
 
     /// True until [`Machine::finish_loading`].
@@ -90,15 +90,16 @@ pub(crate) trait Machine: Sized + Send + 'static {
     /// Does one thing that is due.
     fn on_timer(&mut self, now: Moment) -> Step<'static, Self>;
 
-    /// This broker is no longer the partition's leader: everybody who waits is told to look for the new coordinator.
+    /// This broker is no longer the partition's leader: everybody who waits is told to look for the new
+    /// coordinator.
     fn unload(&mut self, now: Moment) -> Answers<Self>;
 
-    /// The cluster's metadata is `image` now; `delta` lies between it and the image before. The first image comes with an
-    /// empty delta.
+    /// The cluster's metadata is `image` now; `delta` lies between it and the image before. The first image
+    /// comes with an empty delta.
     fn follow_metadata(&mut self, _image: &Arc<MetadataImage>, _delta: &MetadataDelta) {}
 
-    /// Everything below this offset is committed and superseded, and may be deleted from the log. Where the topic is
-    /// compacted instead, that is nothing.
+    /// Everything below this offset is committed and superseded, and may be deleted from the log. Where the
+    /// topic is compacted instead, that is nothing.
     fn redundant_below(&self) -> i64 {
         0
     }

@@ -1,4 +1,5 @@
-//! The coordinators that run on this broker, one machine for each partition of an internal topic that is led here.
+//! The coordinators that run on this broker, one machine for each partition of an internal topic that is led
+//! here.
 //!
 //! To add one: implement [`machine::Machine`] for it, and give it a field in [`Coordinators`].
 
@@ -67,8 +68,8 @@ impl Coordinators {
         self.transactions.follow_metadata(image, delta);
     }
 
-    /// Topics are gone, internal ones perhaps among them. To be called before [`Coordinators::led`]: a topic may have been
-    /// made anew under the same name at once.
+    /// Topics are gone, internal ones perhaps among them. To be called before [`Coordinators::led`]: a topic
+    /// may have been made anew under the same name at once.
     pub(crate) fn topics_deleted(&self, deleted: &BTreeMap<Uuid, Arc<Topic>>) {
         for topic in deleted.values().filter(|topic| self.coordinates(&topic.name)) {
             topic.partitions().for_each(|(index, _)| self.lost(&topic.name, index));

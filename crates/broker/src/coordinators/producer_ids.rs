@@ -22,7 +22,8 @@ impl ProducerIds {
     /// The next id, from a new block if need be. Those who wait for a block share it.
     ///
     /// # Errors
-    /// The controller's refusal, or `COORDINATOR_LOAD_IN_PROGRESS` while there is no controller; both can be tried again.
+    /// The controller's refusal, or `COORDINATOR_LOAD_IN_PROGRESS` while there is no controller; both can be
+    /// tried again.
     pub(crate) async fn take_or_allocate(&self, broker: &Broker) -> Result<i64, ErrorCode> {
         let _turn = self.allocating.lock().await;
         loop {

@@ -1,4 +1,5 @@
-//! What the group coordinator and the share coordinators do together: a share group's partitions get their states, and lose them.
+//! Initialises and deletes the states of a share group's partitions, between the group coordinator and the
+//! share coordinators.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +19,8 @@ use crate::broker::Broker;
 pub(crate) type StateErrors = BTreeMap<(Uuid, i32), ErrorCode>;
 
 impl Broker {
-    /// Initialises states and tells the group's coordinator. What could not be initialised is tried again with a later heartbeat.
+    /// Initialises states and tells the group's coordinator. What could not be initialised is tried again
+    /// with a later heartbeat.
     pub(crate) async fn start_share_states(self: &Arc<Self>, start: &ShareStateStart) -> StateErrors {
         let (mut errors, mut done, mut failed) = (StateErrors::new(), Partitions::new(), Partitions::new());
         for partition in &start.partitions {

@@ -1,5 +1,6 @@
-//! AddPartitionsToTxn v0–5: makes partitions part of a producer's transaction. v4 and later come from brokers, for several
-//! transactions at once, and may only ask whether the partitions are part of it (KIP-890).
+//! AddPartitionsToTxn v0–5: makes partitions part of a producer's transaction. v4 and later come from
+//! brokers, for several transactions at once, and may only ask whether the partitions are part of it
+//! (KIP-890).
 
 use klamm_coordinator::TransactionalProducer;
 use klamm_protocol::messages::add_partitions_to_txn_request::{

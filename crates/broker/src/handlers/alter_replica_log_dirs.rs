@@ -1,4 +1,5 @@
-//! AlterReplicaLogDirs v1–2: moves replicas between the log directories of this broker. The copying goes on after the answer.
+//! AlterReplicaLogDirs v1–2: moves replicas between the log directories of this broker. The copying goes on
+//! after the answer.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! AlterShareGroupOffsets v0: a share group without members begins anew at given offsets. One that does not exist is made.
+//! AlterShareGroupOffsets v0: a share group without members begins anew at given offsets. One that does not
+//! exist is made.
 
 use klamm_coordinator::Response as GroupResponse;
 use klamm_protocol::messages::alter_share_group_offsets_response::{

@@ -1,7 +1,8 @@
-//! ApiVersions v0–5: what this listener serves, and the cluster's features. The first request of most connections.
+//! ApiVersions v0–5: the APIs of this listener, and the cluster's features. The first request of most
+//! connections.
 //!
-//! The answer to an unknown version is version 0 with one entry, this API's own range, so that any client can go on from there.
-//! From v5 on a client may say which cluster and node it means to talk to (KIP-1242).
+//! The answer to an unknown version is version 0 with one entry, this API's own range, so that any client can
+//! go on from there. From v5 on a client may say which cluster and node it means to talk to (KIP-1242).
 
 use std::sync::atomic::Ordering;
 

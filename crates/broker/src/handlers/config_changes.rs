@@ -1,8 +1,9 @@
-//! What a node decides itself when clients change settings, before the active controller hears of it.
+//! A node's own checks of changed settings, before the request goes to the active controller.
 //!
-//! A broker's settings are checked by the broker that is asked, against its own file: nobody else knows it, and controllers of Apache Kafka
-//! rely on it. The level of the log belongs to the process, is not in the metadata log and ends with the process (KIP-412). Everything
-//! else, and what a broker has found sound, is the controller's.
+//! The broker checks its settings against its own file. No other node knows that file, and Apache Kafka's
+//! controllers rely on this check. The level of the log belongs to the process, is not in the metadata log
+//! and ends with the process (KIP-412). Everything else, and what a broker has found sound, is the
+//! controller's.
 
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};

@@ -1,4 +1,5 @@
-//! ConsumerGroupHeartbeat v0–1: a member of a consumer group joins, stays or leaves, and learns what it is to read (KIP-848).
+//! ConsumerGroupHeartbeat v0–1: a member of a consumer group joins, stays or leaves, and learns what it is to
+//! read (KIP-848).
 
 use klamm_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use klamm_protocol::{ErrorCode, Reader};

@@ -1,4 +1,5 @@
-//! DeleteGroups v0–3: deletes groups without members, and what they have: offsets, or the states of a share group's partitions.
+//! DeleteGroups v0–3: deletes groups without members, and what they have: offsets, or the states of a share
+//! group's partitions.
 
 use std::collections::HashSet;
 use std::sync::Arc;

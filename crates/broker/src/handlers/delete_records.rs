@@ -1,5 +1,5 @@
-//! DeleteRecords v0–2: moves the start of partitions forward. Offset −1 stands for the high watermark. The answer waits until all replicas
-//! that are there have moved theirs.
+//! DeleteRecords v0–2: moves the start of partitions forward. Offset −1 stands for the high watermark. The
+//! answer waits until all replicas that are there have moved theirs.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -41,7 +41,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     })
 }
 
-/// The answer for a topic that the client may not delete. Whoever may not see a topic does not learn its name from its id.
+/// The answer for a topic that the client may not delete. Whoever may not see a topic does not learn its name
+/// from its id.
 fn refuse_topic(
     context: &RequestContext<'_>,
     name: Option<&str>,

@@ -1,4 +1,5 @@
-//! DescribeCluster v0–2: the brokers, or on the controller listener the controllers (KIP-919), and the cluster's id.
+//! DescribeCluster v0–2: the brokers, or on the controller listener the controllers (KIP-919), and the
+//! cluster's id.
 
 use std::borrow::Cow;
 

@@ -1,4 +1,5 @@
-//! DescribeProducers v0: who writes to partitions that are here, led or followed, and which transactions are open.
+//! DescribeProducers v0: the producers and open transactions of replicas on this broker, leaders or
+//! followers.
 
 use klamm_log::ProducerState as Remembered;
 use klamm_protocol::messages::DescribeProducersRequest;

@@ -1,4 +1,4 @@
-//! DescribeQuorum v0–2: who leads the metadata quorum, who votes, and how far each is.
+//! DescribeQuorum v0–2: the leader of the metadata quorum, its voters, and their log end offsets.
 
 use klamm_metadata::MetadataImage;
 use klamm_protocol::messages::DescribeQuorumRequest;

@@ -1,4 +1,5 @@
-//! DescribeShareGroupOffsets v0–1: how far share groups are with partitions, and how many records lie before them.
+//! DescribeShareGroupOffsets v0–1: how far share groups are with partitions, and how many records lie before
+//! them.
 //!
 //! Partitions that a group has not consumed have offset −1, as have those that do not exist.
 

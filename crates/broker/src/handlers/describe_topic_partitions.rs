@@ -1,7 +1,7 @@
 //! DescribeTopicPartitions v0: topics page by page, with eligible leader replicas (KIP-966).
 //!
-//! Topics are answered in the order of their names; a page ends after `max.request.partition.size.limit` partitions, or fewer
-//! where the request says so, and names the partition with which the next page begins.
+//! Topics are answered in the order of their names; a page ends after `max.request.partition.size.limit`
+//! partitions, or fewer where the request says so, and names the partition with which the next page begins.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! DescribeUserScramCredentials v0: which users can log in by SCRAM. Keys are never told.
+//! DescribeUserScramCredentials v0: which users can log in by SCRAM. Keys are never returned.
 
 use std::collections::BTreeMap;
 

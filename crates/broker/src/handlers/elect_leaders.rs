@@ -1,4 +1,5 @@
-//! ElectLeaders v0–2: moves leadership to preferred replicas, or elects uncleanly. v0 has no error for the whole request.
+//! ElectLeaders v0–2: moves leadership to preferred replicas, or elects uncleanly. v0 has no error for the
+//! whole request.
 
 use klamm_protocol::messages::ElectLeadersRequest;
 use klamm_protocol::messages::elect_leaders_response::{

@@ -1,4 +1,5 @@
-//! EndQuorumEpoch v0–1, on the controller listener: the leader of the metadata quorum steps down, and says who should follow it.
+//! EndQuorumEpoch v0–1, on the controller listener: the leader of the metadata quorum steps down, and says
+//! who should follow it.
 
 use klamm_protocol::Reader;
 use klamm_protocol::messages::{EndQuorumEpochRequest, EndQuorumEpochResponse};

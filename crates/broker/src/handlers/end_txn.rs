@@ -1,5 +1,5 @@
-//! EndTxn v0–5: commits or aborts a producer's transaction. From v5 on the producer gets another epoch for its next one
-//! (KIP-890).
+//! EndTxn v0–5: commits or aborts a producer's transaction. From v5 on the producer gets another epoch for
+//! its next one (KIP-890).
 
 use klamm_coordinator::{TransactionResponse, TransactionalProducer};
 use klamm_protocol::messages::{EndTxnRequest, EndTxnResponse};

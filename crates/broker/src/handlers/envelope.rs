@@ -1,7 +1,8 @@
 //! Envelope v0: a broker hands on what its client asked for and only the active controller can do (KIP-590).
 //!
-//! The request inside is carried out as if it had come to this listener, for the client that it comes from. Errors of the envelope itself
-//! are told apart from those of the request: the broker acts on the former and hands on the latter.
+//! The request inside is carried out as if it had come to this listener, for the client that it comes from.
+//! Errors of the envelope itself are told apart from those of the request: the broker acts on the former and
+//! hands on the latter.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;

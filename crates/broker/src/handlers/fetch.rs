@@ -1,11 +1,13 @@
-//! Fetch v4–18 for consumers and followers: records from many partitions, with incremental sessions (KIP-227) and long polling.
+//! Fetch v4–18 for consumers and followers: records from many partitions, with incremental sessions (KIP-227)
+//! and long polling.
 //!
-//! A follower reads to the log's end, and what it asks for tells the leader what it has. A consumer may be sent to a replica that is
-//! nearer (KIP-392).
+//! A follower reads to the log's end, and what it asks for tells the leader what it has. A consumer may be
+//! sent to a replica that is nearer (KIP-392).
 //!
-//! Records are not read here. The answer names slices of the log's files, and the connection sends them from the page cache.
-//! The first partition that has records yields at least one whole batch, however small the limits are (KIP-74). Every
-//! partition yields whole batches or nothing. An answer that a limit cut does not wait for `fetch.min.bytes`.
+//! Records are not read here. The answer names slices of the log's files, and the connection sends them from
+//! the page cache. The first partition that has records yields at least one whole batch, however small the
+//! limits are (KIP-74). Every partition yields whole batches or nothing. An answer that a limit cut does not
+//! wait for `fetch.min.bytes`.
 
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
@@ -210,7 +212,8 @@ struct Fetched {
     is_cut: bool,
 }
 
-/// Has slices read into the page cache on a helper thread: one who reads last year's data must not hold up the others of the thread.
+/// Has slices read into the page cache on a helper thread: one who reads last year's data must not hold up
+/// the others of the thread.
 pub(super) async fn warm(broker: &Broker, cold: Vec<FileSlice>) -> Result<(), RequestError> {
     if cold.is_empty() {
         return Ok(());
@@ -224,8 +227,8 @@ pub(super) async fn warm(broker: &Broker, cold: Vec<FileSlice>) -> Result<(), Re
 }
 
 impl Fetch {
-    /// What would have to be read from the device: batches, and before that the headers that tell where they end. No more of it
-    /// than the answer has room for.
+    /// What would have to be read from the device: batches, and before that the headers that tell where they
+    /// end. No more of it than the answer has room for.
     fn cold_parts(&self) -> Vec<FileSlice> {
         let mut room = self.limits.max_bytes;
         let mut cold = Vec::new();
@@ -311,7 +314,8 @@ impl Fetch {
             && partition.is_throttled_leader(self.broker.node_id())
     }
 
-    /// Whether a follower has to wait, because the bound is exceeded. One that is in sync does not: it would fall out of the ISR by it.
+    /// Whether a follower has to wait, because the bound is exceeded. One that is in sync does not: it would
+    /// fall out of the ISR by it.
     fn is_held_up(&self, partition: &Partition) -> bool {
         let Reader::Follower { replica_id, .. } = self.reader else { return false };
         self.is_throttled(partition)
@@ -367,7 +371,8 @@ impl Fetch {
         }
     }
 
-    /// Has `woken` notified when a partition has more than was asked for. What is held up is looked at again when the request's time is up.
+    /// Has `woken` notified when a partition has more than was asked for. What is held up is looked at again
+    /// when the request's time is up.
     fn register(&self, woken: &Arc<Notify>) -> Vec<Waiting> {
         let partitions = self.plan.partitions.iter();
         partitions

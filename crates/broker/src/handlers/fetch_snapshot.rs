@@ -1,4 +1,5 @@
-//! FetchSnapshot v0–1, on the controller listener: a piece of a metadata snapshot (KIP-630), from its file to the socket.
+//! FetchSnapshot v0–1, on the controller listener: a piece of a metadata snapshot (KIP-630), from its file to
+//! the socket.
 //!
 //! The snapshot that formatting wrote is not given out: its records are in the log of the first leader.
 

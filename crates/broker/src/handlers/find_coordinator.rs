@@ -1,5 +1,5 @@
-//! FindCoordinator v0–6: who coordinates a group, a transactional id or a share partition. v4 and later ask for
-//! many at once.
+//! FindCoordinator v0–6: the coordinator of a group, a transactional id or a share partition. v4 and later
+//! ask for many at once.
 //!
 //! The topic that they live in is created by the first request that needs it.
 

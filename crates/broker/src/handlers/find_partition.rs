@@ -31,8 +31,8 @@ impl Broker {
     /// The partition of a topic that is named by its name.
     ///
     /// # Errors
-    /// `UNKNOWN_TOPIC_OR_PARTITION` where there is no such partition, `KAFKA_STORAGE_ERROR` where its log cannot be used,
-    /// `NOT_LEADER_OR_FOLLOWER` where it is elsewhere.
+    /// `UNKNOWN_TOPIC_OR_PARTITION` where there is no such partition, `KAFKA_STORAGE_ERROR` where its log
+    /// cannot be used, `NOT_LEADER_OR_FOLLOWER` where it is elsewhere.
     pub(crate) fn partition_by_name(&self, topic: &str, index: i32) -> Result<Arc<Partition>, ErrorCode> {
         let hosted = self.hosted();
         match hosted.partition(topic, index) {

@@ -1,4 +1,4 @@
-//! What the handlers of group requests share: calling the coordinator, and answering when it does.
+//! Calls the group coordinator for a handler, and answers when the coordinator does.
 
 use klamm_coordinator::{RequestContext as ShardContext, Response as GroupResponse, Shard, Step};
 

@@ -1,5 +1,5 @@
-//! InitProducerId v0–6: an id and epoch for an idempotent producer, or for the producer of a transactional id. Version 6,
-//! with two-phase commits (KIP-939), is served where unstable versions are.
+//! InitProducerId v0–6: an id and epoch for an idempotent producer, or for the producer of a transactional
+//! id. Version 6, with two-phase commits (KIP-939), is served where unstable versions are.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Where leaders are reached, for answers that send a client to another broker (KIP-951).
+//! Leaders' endpoints, for answers that send a client to another broker (KIP-951).
 
 use std::collections::BTreeSet;
 

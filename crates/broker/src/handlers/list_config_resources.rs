@@ -1,4 +1,4 @@
-//! ListConfigResources v0–1: what has settings. v0 lists subscriptions to client metrics only.
+//! ListConfigResources v0–1: the resources that have settings. v0 lists subscriptions to client metrics only.
 
 use klamm_metadata::configs::ConfigResourceType;
 use klamm_metadata::image::MetadataImage;

@@ -1,7 +1,8 @@
 //! ListOffsets v1–11: the offset that belongs to a time, or to one of the special times below zero.
 //!
-//! A consumer is told of what is committed, a follower of the whole log. A leader that is new does not tell consumers where the log ends
-//! before it knows again that its own start is committed: they would be told of a place that they have been beyond.
+//! A consumer gets offsets up to the high watermark, a follower up to the log end. A new leader gives
+//! consumers no end offset until its high watermark has reached the start of its epoch. Otherwise the end
+//! offset could go backwards.
 
 use std::collections::HashSet;
 

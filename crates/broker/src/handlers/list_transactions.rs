@@ -1,5 +1,5 @@
-//! ListTransactions v0–2: the transactional ids that are coordinated here. v1 asks for those open for a while (KIP-994), v2
-//! for ids that match a regular expression (KIP-1152).
+//! ListTransactions v0–2: the transactional ids that are coordinated here. v1 asks for those open for a while
+//! (KIP-994), v2 for ids that match a regular expression (KIP-1152).
 
 use klamm_coordinator::re2::TopicPattern;
 use klamm_coordinator::{ListedTransaction, TransactionShard, TransactionState as State};

@@ -1,6 +1,7 @@
 //! Metadata v0–13: brokers, topics, partitions and their leaders. May create topics on the way.
 //!
-//! v0 cannot say "none": an empty list means all topics. From v10 on answers carry topic ids, from v12 on requests may.
+//! v0 cannot say "none": an empty list means all topics. From v10 on answers carry topic ids, from v12 on
+//! requests may.
 
 use std::borrow::Cow;
 use std::collections::{BTreeSet, HashSet};
@@ -54,7 +55,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     })))
 }
 
-/// Before v12 a topic is named by its name, and only by that; a request that does otherwise gets nothing but errors.
+/// Before v12 a topic is named by its name, and only by that; a request that does otherwise gets nothing but
+/// errors.
 fn refuse(version: i16, request: &MetadataRequest<'_>) -> Option<MetadataResponse<'static>> {
     let topics = request.topics.as_ref().filter(|_| version < BY_ID_SINCE)?;
     let is_wrong = |topic: &MetadataRequestTopic<'_>| topic.name.is_none() || !topic.topic_id.is_zero();
@@ -68,7 +70,8 @@ fn refuse(version: i16, request: &MetadataRequest<'_>) -> Option<MetadataRespons
     Some(MetadataResponse { topics: refused.collect(), ..MetadataResponse::default() })
 }
 
-/// Answers hold each topic once, however often it is asked for. Where any is named by id, those without an id are left out.
+/// Answers hold each topic once, however often it is asked for. Where any is named by id, those without an id
+/// are left out.
 fn keep_each_once(request: &mut MetadataRequest<'_>) {
     let Some(topics) = &mut request.topics else { return };
     let by_id = topics.iter().any(|topic| !topic.topic_id.is_zero());
@@ -137,8 +140,8 @@ fn answer<'r>(
     };
     let mut brokers = view.brokers(|_, is_fenced| !is_fenced);
     let controller_id = some_broker(&brokers, peer);
-    // librdkafka forgets a partition's new leader if the same answer drops the old one from the brokers, and asks again
-    // only after a second. So a lost leader stays in its list for a moment.
+    // librdkafka forgets a partition's new leader if the same answer drops the old one from the brokers, and
+    // asks again only after a second. So a lost leader stays in its list for a moment.
     if peer.is_librdkafka.load(Ordering::Relaxed) {
         let lost = broker.lost_leaders();
         brokers.extend(view.brokers(|id, is_fenced| is_fenced && lost.contains(&id)));

@@ -1,7 +1,9 @@
-//! Fetch v13–18 of `__cluster_metadata`, on the controller listener: how voters and observers replicate the metadata log.
+//! Fetch v13–18 of `__cluster_metadata`, on the controller listener: how voters and observers replicate the
+//! metadata log.
 //!
-//! A request that finds nothing new is held back until the log has grown, more of it is committed than the asking replica knows, or the lead
-//! has changed; at most as long as the request says. Records go from the log's file to the socket.
+//! A request that finds nothing new is held back until the log has grown, more of it is committed than the
+//! asking replica knows, or the lead has changed; at most as long as the request says. Records go from the
+//! log's file to the socket.
 
 use std::sync::Arc;
 use std::time::Duration;

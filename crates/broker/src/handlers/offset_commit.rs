@@ -1,6 +1,7 @@
 //! OffsetCommit v2–10: stores the offsets of a group. v10 names topics by id.
 //!
-//! Topics and partitions that do not exist are answered here; the coordinator sees those that do, with name and id.
+//! Topics and partitions that do not exist are answered here; the coordinator sees those that do, with name
+//! and id.
 
 use klamm_coordinator::Response as GroupResponse;
 use klamm_metadata::image::MetadataImage;
@@ -47,7 +48,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     respond_with(context, reply, unknown)
 }
 
-/// Whether the client may read the topic. One that is named by an id that does not exist has no name to check.
+/// Whether the client may read the topic. One that is named by an id that does not exist has no name to
+/// check.
 pub(super) fn may_read(
     context: &RequestContext<'_>,
     image: &MetadataImage,

@@ -1,4 +1,5 @@
-//! OffsetDelete v0: removes committed offsets of topics that a group does not consume. What does not exist is answered here.
+//! OffsetDelete v0: removes committed offsets of topics that a group does not consume. Unknown topics and
+//! partitions are refused here.
 
 use klamm_coordinator::Response as GroupResponse;
 use klamm_metadata::MetadataImage;
@@ -42,7 +43,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     })
 }
 
-/// Takes the partitions that do not exist out of a topic, all where the client may not read it, and answers them.
+/// Takes the partitions that do not exist out of a topic, all where the client may not read it, and answers
+/// them.
 fn take_unknown(
     image: &MetadataImage,
     topic: &mut OffsetDeleteRequestTopic<'_>,

@@ -1,4 +1,5 @@
-//! OffsetForLeaderEpoch v2–4: where a leader epoch ends in this log, for those who must find out where theirs parts from it.
+//! OffsetForLeaderEpoch v2–4: where a leader epoch ends in this log, for those who must find out where theirs
+//! parts from it.
 
 use klamm_protocol::messages::OffsetForLeaderEpochRequest;
 use klamm_protocol::messages::offset_for_leader_epoch_request::OffsetForLeaderPartition;

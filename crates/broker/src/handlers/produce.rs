@@ -1,9 +1,11 @@
 //! Produce v3–13: appends record batches. v3 is the first with batches of format v2; v13 names topics by id.
 //!
-//! The first records of a transaction wait until its coordinator knows their partition, see `produce_in_transaction`.
+//! The first records of a transaction wait until its coordinator knows their partition, see
+//! `produce_in_transaction`.
 //!
-//! Partitions are answered in the order in which they are asked for; one that fails does not keep the others from being
-//! appended. With acks=0 there is no answer, and a failure closes the connection, because nothing else can tell the client.
+//! Partitions are answered in the order in which they are asked for; one that fails does not keep the others
+//! from being appended. With acks=0 there is no answer, and a failure closes the connection, because nothing
+//! else can tell the client.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -78,7 +80,8 @@ fn batches<'r>(request: &'r ProduceRequest<'_>) -> impl Iterator<Item = &'r [u8]
     partitions.filter_map(|partition| partition.records.as_ref()?.as_bytes())
 }
 
-/// Whether the client may write to the topic. One that is named by an id that does not exist has no name to check.
+/// Whether the client may write to the topic. One that is named by an id that does not exist has no name to
+/// check.
 pub(super) fn may_write(context: &RequestContext<'_>, data: &TopicProduceData<'_>) -> Result<(), ErrorCode> {
     match context.version >= TOPIC_IDS_SINCE {
         true => context.check_topic_id(Operation::Write, data.topic_id),
@@ -349,7 +352,8 @@ impl Refusal {
         Self { message: Some(message), ..error_code.into() }
     }
 
-    /// Adds the log start offset for the same errors as Kafka. A producer learns from it that retention took its records.
+    /// Adds the log start offset for the same errors as Kafka. A producer learns from it that retention took
+    /// its records.
     fn by(self, partition: &Partition) -> Self {
         match self.error_code {
             ErrorCode::NOT_LEADER_OR_FOLLOWER

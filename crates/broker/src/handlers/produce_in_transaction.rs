@@ -1,8 +1,9 @@
 //! Produce, where a transaction is concerned: before a partition takes the first record of a transaction, the
 //! transaction's coordinator is asked whether it knows (KIP-890).
 //!
-//! From v12 on the partition is added to the transaction if it does not belong to it; before, its producer has to have
-//! added it. While the coordinator is asked, later requests of the connection wait: their records come behind these.
+//! From v12 on the partition is added to the transaction if it does not belong to it; before, its producer
+//! has to have added it. While the coordinator is asked, later requests of the connection wait: their records
+//! come behind these.
 
 use std::collections::BTreeMap;
 

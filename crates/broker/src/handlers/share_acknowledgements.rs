@@ -22,7 +22,8 @@ const MEMBER_ID_LENGTH_MAX: usize = 36;
 /// What became of the acknowledgements of each partition: an error code, and perhaps a reason.
 pub(crate) type Acknowledged = BTreeMap<SessionPartition, (ErrorCode, Option<String>)>;
 
-/// Checks who sends a request, and says whose session it is about. Whether the member is in the group is not asked.
+/// Checks who sends a request, and says whose session it is about. Whether the member is in the group is not
+/// asked.
 ///
 /// # Errors
 /// `UNSUPPORTED_VERSION` where the cluster has no share groups, `INVALID_REQUEST` for bad ids.

@@ -1,7 +1,8 @@
-//! ShareFetch v1–2: a member of a share group acquires records, and may acknowledge others with the same request.
+//! ShareFetch v1–2: a member of a share group acquires records, and may acknowledge others with the same
+//! request.
 //!
-//! Records come from the log's files, as for Fetch. The answer says which of their offsets are acquired; there may be others in
-//! the batches.
+//! Records come from the log's files, as for Fetch. The answer says which of their offsets are acquired;
+//! there may be others in the batches.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,6 +1,7 @@
 //! ShareGroupHeartbeat v1: a member of a share group joins, stays, learns its partitions, or leaves.
 //!
-//! Partitions that the group has not consumed yet get their state in the background, and are assigned when they have it.
+//! Partitions that the group has not consumed yet get their state in the background, and are assigned when
+//! they have it.
 
 use klamm_coordinator::Response as GroupResponse;
 use klamm_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};

@@ -1,7 +1,9 @@
-//! The five requests by which leaders of partitions and group coordinators reach share coordinators: InitializeShareGroupState v0,
-//! ReadShareGroupState v0, WriteShareGroupState v0–1, DeleteShareGroupState v0, ReadShareGroupStateSummary v0–1.
+//! The five requests by which leaders of partitions and group coordinators reach share coordinators:
+//! InitializeShareGroupState v0, ReadShareGroupState v0, WriteShareGroupState v0–1, DeleteShareGroupState v0,
+//! ReadShareGroupStateSummary v0–1.
 //!
-//! Each names partitions of many topics. Every one of them has its own coordinator, and is answered by itself.
+//! Each names partitions of many topics. Every one of them has its own coordinator, and is answered by
+//! itself.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -176,8 +178,8 @@ pub(crate) fn read_summary(context: &RequestContext<'_>, mut body: Reader<'_>) -
     })
 }
 
-/// Asks the coordinators that are here, one partition after the other in the order of the request. Those that are elsewhere are
-/// answered with NOT_COORDINATOR.
+/// Asks the coordinators that are here, one partition after the other in the order of the request. Those that
+/// are elsewhere are answered with NOT_COORDINATOR.
 fn ask(
     broker: &Arc<Broker>,
     group_id: &str,

@@ -1,5 +1,5 @@
-//! StreamsGroupHeartbeat v0–1: a member of a streams group joins, stays or leaves, and learns which tasks it is to run
-//! (KIP-1071). The topics that its application keeps to itself are created on the way.
+//! StreamsGroupHeartbeat v0–1: a member of a streams group joins, stays or leaves, and learns which tasks it
+//! is to run (KIP-1071). The topics that its application keeps to itself are created on the way.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! StreamsGroupTopologyDescriptionUpdate v0: the description of a topology for people to look at (KIP-1331).
 //!
-//! Kafka hands it to a plugin and refuses it where none is set. There are no such plugins here, so it is always refused;
-//! and since heartbeats never ask for descriptions, clients send none by themselves.
+//! Kafka hands it to a plugin and refuses it where none is set. There are no such plugins here, so it is
+//! always refused; and since heartbeats never ask for descriptions, clients send none by themselves.
 
 use klamm_protocol::messages::{
     StreamsGroupTopologyDescriptionUpdateRequest, StreamsGroupTopologyDescriptionUpdateResponse,

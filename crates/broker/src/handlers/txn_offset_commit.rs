@@ -1,5 +1,5 @@
-//! TxnOffsetCommit v0–6: stores the offsets of a group, to count when the producer's transaction is committed. v5 makes the
-//! group's partition part of the transaction (KIP-890), v6 names topics by id.
+//! TxnOffsetCommit v0–6: stores the offsets of a group, to count when the producer's transaction is
+//! committed. v5 makes the group's partition part of the transaction (KIP-890), v6 names topics by id.
 
 use klamm_coordinator::{OffsetsProducer, Response as GroupResponse};
 use klamm_protocol::messages::offset_commit_request::{

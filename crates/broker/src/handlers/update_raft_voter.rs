@@ -1,4 +1,5 @@
-//! UpdateRaftVoter v0, on the controller listener: a voter says where it listens and what it supports (KIP-853).
+//! UpdateRaftVoter v0, on the controller listener: a voter says where it listens and what it supports
+//! (KIP-853).
 
 use klamm_protocol::messages::UpdateRaftVoterRequest;
 use klamm_protocol::{ErrorCode, Reader};

@@ -1,4 +1,5 @@
-//! Vote v0–2, on the controller listener: a replica of the metadata log asks for this one's vote, or whether it would give it (KIP-996).
+//! Vote v0–2, on the controller listener: a replica of the metadata log asks for this one's vote, or whether
+//! it would give it (KIP-996).
 
 use klamm_protocol::Reader;
 use klamm_protocol::messages::{VoteRequest as WireRequest, VoteResponse as WireResponse};

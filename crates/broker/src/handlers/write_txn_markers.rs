@@ -1,5 +1,5 @@
-//! WriteTxnMarkers v1–2: ends transactions on partitions that are led here. It comes from transaction coordinators, and
-//! from administrators who end a transaction that was left behind.
+//! WriteTxnMarkers v1–2: ends transactions on partitions that are led here. It comes from transaction
+//! coordinators, and from administrators who end a transaction that was left behind.
 
 use klamm_protocol::Reader;
 use klamm_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};

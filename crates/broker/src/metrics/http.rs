@@ -1,7 +1,7 @@
 //! As much of HTTP/1.1 as three pages need: one request without a body, one answer, close.
 //!
-//! A library for this would weigh more than all of it, for a port that a scraper asks every few seconds. What is read is
-//! bounded, and the caller bounds the time.
+//! A library for this would weigh more than all of it, for a port that a scraper asks every few seconds. The
+//! size of a request is bounded here; the caller bounds the time.
 
 use std::future::{Future, poll_fn};
 use std::io;
@@ -33,7 +33,8 @@ struct Request {
     wants_body: bool,
 }
 
-/// Reads a request and sends what `reply` makes of its path. A peer that goes away without asking gets nothing.
+/// Reads a request and sends what `reply` makes of its path. A peer that goes away without asking gets
+/// nothing.
 ///
 /// # Errors
 /// Those of the stream.

@@ -1,6 +1,7 @@
 //! How long something took, counted in buckets.
 //!
-//! Each bucket's bound is twice the one before, so the right one is found from the number of a duration's bits.
+//! Each bucket's bound is twice the one before, so the right one is found from the number of a duration's
+//! bits.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

@@ -1,13 +1,14 @@
-//! What an operator sees: counters of requests and traffic, gauges of state, and two answers on health, over HTTP.
+//! Monitoring over HTTP: counters of requests and traffic, gauges of state, health and readiness.
 //!
-//! Requests are counted in a few relaxed atomic additions on counters of the thread they are handled on, found by index:
-//! no lock, no look-up by label, no allocation. Everything else is read from where it lives when somebody asks, on a helper
-//! thread. Names and labels are those that Kafka's JMX metrics get from the usual exporter configuration, so dashboards
-//! keep working; `docs/metrics.md` lists them.
+//! Requests are counted in a few relaxed atomic additions on counters of the thread they are handled on,
+//! found by index: no lock, no look-up by label, no allocation. All other values are read from their owners
+//! at each scrape, on a helper thread. Names and labels are those that Kafka's JMX metrics get from the usual
+//! exporter configuration, so dashboards keep working; `docs/metrics.md` lists them.
 //!
 //! Invariants:
 //! - Counters never go back while the process lives, except those of a topic that is deleted.
-//! - The series that grow with topics, partitions or groups are bounded ([`crate::limits`]), and what is left out is counted.
+//! - The series that grow with topics, partitions or groups are bounded ([`crate::limits`]), and what is left
+//!   out is counted.
 
 mod cluster;
 mod coordination;

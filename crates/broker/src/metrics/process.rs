@@ -1,4 +1,4 @@
-//! What the kernel knows of this process, from Linux's `/proc`; elsewhere these metrics are missing.
+//! Metrics of this process from Linux's `/proc`; on other systems they are missing.
 
 use std::fs;
 

@@ -12,7 +12,8 @@ use crate::broker::Broker;
 use crate::limits::METRICS_TOPICS_MAX;
 use crate::replicas::partition::HostedTopics;
 
-/// The page. Takes as long as there are partitions and committed offsets; not for a thread that serves connections.
+/// The page. Takes as long as there are partitions and committed offsets; not for a thread that serves
+/// connections.
 pub(super) fn page(broker: &Broker) -> String {
     let mut page = Page::default();
     let (image, hosted) = (broker.image(), broker.hosted());

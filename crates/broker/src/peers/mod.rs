@@ -1,7 +1,7 @@
 //! Connections to the cluster's other nodes.
 //!
-//! A connection that rests in the pool holds no buffer, and is looked at before it is used again: one that its peer has closed
-//! meanwhile is not taken for a dead peer.
+//! A connection that rests in the pool holds no buffer, and is looked at before it is used again: one that
+//! its peer has closed meanwhile is not taken for a dead peer.
 
 mod dialer;
 mod pool;

@@ -35,7 +35,8 @@ impl Peers {
         Self { environment, dialer, client_id, idle: Mutex::default() }
     }
 
-    /// Sends a request over a connection that rests, or over a new one, and waits up to `timeout` for the response.
+    /// Sends a request over a connection that rests, or over a new one, and waits up to `timeout` for the
+    /// response.
     pub(crate) async fn call<R: Request>(
         &self,
         host: &str,

@@ -1,8 +1,8 @@
 //! Makes this broker's partitions follow the metadata: created, led, configured and deleted as it says.
 //!
-//! New partitions are there before the image that tells clients of them is; deleted ones are gone from it before their files are.
-//! Nothing is led or followed before the image has this incarnation of the broker: what was so before it started may be long over, and a
-//! leader of the past would have followers of the past cut what is committed.
+//! New partitions are there before the image that tells clients of them is; deleted ones are gone from it
+//! before their files are. No partition is led or followed before the image has this incarnation of the
+//! broker. Older leadership may be stale, and a stale leader could make followers truncate committed records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -255,8 +255,8 @@ impl MetadataPublisher {
         wanted
     }
 
-    /// Tells partitions who leads them. Returns the partitions of coordinators' topics that this broker has begun (true) or
-    /// ceased (false) to lead.
+    /// Tells partitions who leads them. Returns the partitions of coordinators' topics that this broker has
+    /// begun (true) or ceased (false) to lead.
     fn follow_leaders(
         &mut self,
         image: &MetadataImage,
@@ -330,8 +330,8 @@ fn name_of(topic: &Arc<str>, partition: i32) -> TopicPartition {
     TopicPartition { topic: topic.to_string(), partition }
 }
 
-/// Sets replicas aside that the metadata does not have on this broker: their topics were deleted while it was down, or are
-/// those of another cluster. Nothing is removed.
+/// Sets replicas aside that the metadata does not have on this broker: their topics were deleted while it was
+/// down, or are those of another cluster. Nothing is removed.
 pub(crate) fn set_strays_aside(broker: &Broker) {
     let (dirs, image) = (broker.log_dirs(), broker.image());
     for (name, replica) in dirs.replicas() {
@@ -405,8 +405,9 @@ fn open(dirs: &LogDirs, wanted: &Wanted, now_ms: i64) -> Result<Replica, CreateE
     dirs.create(&partition, Some(topic_id), directory, wanted.settings.log.clone(), now_ms)
 }
 
-/// Whether a folder with this id is a topic's. One with records that lost its id may be that of an earlier topic of the name: its
-/// records come from the other replicas, if there are any, and else it is the only one that can have them.
+/// Whether a folder with this id is a topic's. One with records that lost its id may be that of an earlier
+/// topic of the name: its records come from the other replicas, if there are any, and else it is the only one
+/// that can have them.
 fn is_of_topic(known: Option<Uuid>, topic_id: Uuid, is_alone: bool) -> bool {
     match known {
         Some(Uuid::ZERO) => is_alone,
@@ -414,8 +415,9 @@ fn is_of_topic(known: Option<Uuid>, topic_id: Uuid, is_alone: bool) -> bool {
     }
 }
 
-/// Whether this broker chooses the directory of a replica that the metadata has in this one: where it leaves the choice to the broker, and
-/// where the directory is gone, its disk replaced by another. While a directory is offline it could be that one.
+/// Whether this broker chooses the directory of a replica that the metadata has in this one: where it leaves
+/// the choice to the broker, and where the directory is gone, its disk replaced by another. While a directory
+/// is offline it could be that one.
 pub(crate) fn is_left_to_us(dirs: &LogDirs, directory: Uuid) -> bool {
     let mut others = dirs.directories().iter();
     directory_id::is_reserved(directory)

@@ -1,11 +1,12 @@
 //! Tells the controller in which log directories this broker keeps its replicas (KIP-858).
 //!
-//! The metadata follows the disks: whenever it changes for a replica that it has in another directory than this broker, the controller is
-//! told. What is told is read when it is sent, and one request waits for the one before. One that was given up, and that the controller
-//! carries out after a later one all the same, shows in the metadata and is set right like anything else.
+//! The metadata follows the disks: if it has a replica in another directory than this broker has, the broker
+//! reports the right one to the controller. A replica's directory is looked up when the request is sent, and
+//! only one request is in flight. One that was given up, and that the controller carries out after a later
+//! one all the same, shows in the metadata and is set right like anything else.
 //!
-//! The directory of a replica that is empty in place of a lost copy is withheld as long as the metadata counts on that copy: for the
-//! controller it would be that copy, and lead.
+//! The directory of a replica that is empty in place of a lost copy is withheld as long as the metadata
+//! counts on that copy: for the controller it would be that copy, and lead.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -54,8 +55,8 @@ impl DirectoryAssignments {
     }
 }
 
-/// Tells the controller where these replicas are, as far as the metadata has them elsewhere. That may be because the choice was left to
-/// this broker, or because they were moved.
+/// Tells the controller where these replicas are, as far as the metadata has them elsewhere. That may be
+/// because the choice was left to this broker, or because they were moved.
 pub(crate) fn report<'r>(
     broker: &Arc<Broker>,
     image: &MetadataImage,
@@ -102,8 +103,8 @@ async fn is_told(broker: &Broker, directories: Vec<DirectoryData>) -> bool {
     false
 }
 
-/// The directory in which a broker has a replica, where the metadata has it in another. None while that is withheld, which the metadata
-/// has to change for.
+/// The directory in which a broker has a replica, where the metadata has it in another. None while that is
+/// withheld, which the metadata has to change for.
 fn untold_directory(
     image: &MetadataImage,
     dirs: &LogDirs,
@@ -128,8 +129,9 @@ fn untold_directory(
     Some(actual)
 }
 
-/// Whether committed records may be only in a copy of this broker's that is gone, as the metadata sees it. An empty replica in its place
-/// must not pass for it: as the leader it would have all others cut their logs. Where there are no others it can do no harm.
+/// Whether committed records may be only in a copy of this broker's that is gone, as the metadata sees it. An
+/// empty replica in its place must not pass for it: as the leader it would have all others cut their logs.
+/// Where there are no others it can do no harm.
 fn counts_on_lost_copy(state: &Partition, broker_id: i32, is_lost: impl Fn(Uuid) -> bool) -> bool {
     let may_be_elected = [&state.elr, &state.last_known_elr].iter().any(|ids| ids.contains(&broker_id));
     state.replicas.len() > 1

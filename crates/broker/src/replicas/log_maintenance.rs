@@ -1,4 +1,5 @@
-//! What has to be done now and then: retention, compaction, flushes by time, checkpoints, forgetting producers, removing files.
+//! Periodic work on logs: retention, compaction, flushes by time, checkpoints, expiry of producers, removal
+//! of files.
 //!
 //! All of it waits on the disk, and so runs on helper threads, one piece of work at a time.
 

@@ -1,4 +1,4 @@
-//! The replicas that this broker hosts: what the metadata says of them, their partitions, replication, log directories.
+//! The replicas that this broker hosts: their metadata, partitions, replication and log directories.
 
 pub(crate) mod apply_metadata;
 pub(crate) mod directory_assignments;

@@ -1,8 +1,10 @@
-//! Log directories that fail or are cordoned, and what becomes of their replicas (KIP-112, KIP-858, KIP-1066).
+//! Log directories that fail or are cordoned, and what becomes of their replicas (KIP-112, KIP-858,
+//! KIP-1066).
 //!
-//! A directory whose disk fails goes offline with all its replicas: they lead and follow no more, requests for them get
-//! `KAFKA_STORAGE_ERROR`, and the next heartbeat tells the controller, which moves their leaders. The broker goes on with the directories
-//! that are left, but not when none is, nor when no controller hears of the failure. A cordoned directory works, but gets no new replicas.
+//! A directory whose disk fails goes offline with all its replicas: they lead and follow no more, requests
+//! for them get `KAFKA_STORAGE_ERROR`, and the next heartbeat tells the controller, which moves their
+//! leaders. The broker goes on with the directories that are left, but not when none is, nor when no
+//! controller hears of the failure. A cordoned directory works, but gets no new replicas.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -76,8 +78,8 @@ pub(crate) fn watch(broker: &Arc<Broker>) {
     });
 }
 
-/// Gives up the replicas that are in directories which are offline. Whoever replaces the partitions that are here calls this at the last
-/// moment, on the control thread, so that a failure meanwhile is not undone.
+/// Gives up the replicas that are in directories which are offline. Whoever replaces the partitions that are
+/// here calls this at the last moment, on the control thread, so that a failure meanwhile is not undone.
 pub(crate) fn leave_replicas(broker: &Broker, hosted: &mut HostedTopics) {
     let dirs = broker.log_dirs();
     if dirs.directories().iter().all(|directory| directory.is_online()) {
@@ -104,8 +106,8 @@ pub(crate) fn offline(broker: &Broker) -> Vec<Uuid> {
     offline.filter_map(|directory| directory.id()).collect()
 }
 
-/// All directories, as far as their ids are known. Those offline are among them: a heartbeat tells of their failure, and only of what is
-/// registered does the controller take note.
+/// All directories, as far as their ids are known. Those offline are among them: a heartbeat tells of their
+/// failure, and only of what is registered does the controller take note.
 pub(crate) fn known(broker: &Broker) -> Vec<Uuid> {
     broker.log_dirs().directories().iter().filter_map(|directory| directory.id()).collect()
 }

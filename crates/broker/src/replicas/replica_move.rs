@@ -1,7 +1,7 @@
 //! Moving replicas to other log directories of this broker (KIP-113): copied step by step, then swapped.
 //!
-//! One replica moves at a time, and each step is a piece of work of its own for a helper thread: moves of hundreds of replicas
-//! leave the threads to flushes and reads in between.
+//! One replica moves at a time, and each step is a piece of work of its own for a helper thread: moves of
+//! hundreds of replicas leave the threads to flushes and reads in between.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -119,7 +119,8 @@ async fn wait_for_bound(broker: &Broker) {
     }
 }
 
-/// One step; the new directory when it was the last. The partition gets the copy at once: until then it takes no appends.
+/// One step; the new directory when it was the last. The partition gets the copy at once: until then it takes
+/// no appends.
 fn step(broker: &Broker, partition: &Partition) -> Result<Option<Uuid>, MoveError> {
     let (dirs, now_ms) = (broker.log_dirs(), broker.environment().clock.now_ms());
     let bound = &broker.throttles().moves;

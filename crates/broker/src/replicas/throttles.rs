@@ -1,7 +1,8 @@
-//! Bounds on what this broker sends to, fetches for and moves between the replicas that settings name (KIP-73, KIP-113).
+//! Bounds on what this broker sends to, fetches for and moves between the replicas that settings name
+//! (KIP-73, KIP-113).
 //!
-//! A replica that is in sync is never held up, so that a bound cannot break the promise that depends on it; what is sent to it counts all
-//! the same. Without a bound nothing is counted.
+//! In-sync replicas are never throttled, so a limit cannot push one out of the ISR. Their traffic still
+//! counts towards the limit. Without a bound nothing is counted.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,8 +1,8 @@
 //! The rights that each API needs.
 //!
 //! [`need`] names every API there is, so that none can be served without an entry here. A right for the
-//! request as a whole is checked before the handler sees it. Where a request names many resources, its
-//! handler checks each of them.
+//! request as a whole is checked before the handler sees it. If a request names many resources, its handler
+//! checks each of them.
 
 use klamm_metadata::configs::ConfigResourceType;
 use klamm_protocol::messages::{

@@ -1,4 +1,4 @@
-//! The session of a connection: who its client is, and how far it has come in logging in.
+//! The session of a connection: its principal and the state of its authentication.
 //!
 //! On a listener with SASL a client asks for ApiVersions, if it likes, chooses a mechanism by
 //! SaslHandshake, and exchanges messages by SaslAuthenticate. Anything else before that ends the

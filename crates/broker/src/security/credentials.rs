@@ -1,5 +1,5 @@
-//! What logins are checked with: passwords in the settings, SCRAM credentials and delegation tokens in
-//! the metadata, keys of identity providers.
+//! Credentials for logins: passwords in the settings, SCRAM credentials and delegation tokens in the
+//! metadata, keys of identity providers.
 
 use std::sync::Arc;
 

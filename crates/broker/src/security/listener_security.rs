@@ -56,7 +56,8 @@ impl ListenerUse {
             SecurityConfig::texts(layers, &self.name, mechanism).iter().collect();
         settings.set("security.protocol", self.protocol.name());
         settings.set("sasl.mechanism", mechanism.unwrap_or_default());
-        // As in Kafka, a SASL_SSL listener asks for certificates only by a setting with its own name (KIP-684).
+        // As in Kafka, a SASL_SSL listener asks for certificates only by a setting with its own name
+        // (KIP-684).
         if self.protocol.has_sasl() {
             let own = layers.text(&format!("listener.name.{}.{CLIENT_AUTH}", self.name.to_lowercase()));
             settings.set(CLIENT_AUTH, own.unwrap_or("none"));

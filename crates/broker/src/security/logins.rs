@@ -84,7 +84,8 @@ impl Logins {
         }
     }
 
-    /// Returns the principal that a login with this node's settings gets. Only the identity provider knows it for a signed token.
+    /// Returns the principal that a login with this node's settings gets. Only the identity provider knows it
+    /// for a signed token.
     pub(super) fn own_principal(&self, own: &SecuritySettings) -> Option<Principal> {
         let mechanism = own.get("sasl.mechanism")?.parse().ok()?;
         let option = match mechanism {

@@ -1,4 +1,4 @@
-//! Who a client is, and what it may do here.
+//! Authentication and authorization of clients.
 //!
 //! - [`authentication`]: the session of each connection, and logging in.
 //! - [`authorization`]: decisions, with an audit log of refusals.

@@ -1,7 +1,7 @@
 //! The keys that an identity provider signs tokens with (JWKS).
 //!
-//! They are fetched before the node starts, then periodically, and early when a token names an unknown key. A login never waits for
-//! the provider, and a failed fetch keeps the keys from before.
+//! They are fetched before the node starts, then periodically, and early when a token names an unknown key. A
+//! login never waits for the provider, and a failed fetch keeps the keys from before.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,7 +1,8 @@
 //! The security of all listeners, and its reload when settings or files change.
 //!
-//! A listener is replaced as a whole, and only by one that loads and passes [`ListenerSecurity::check_replaces`]. So a half-written
-//! file or a wrong password leaves it as it was. Open connections are not touched.
+//! A listener is replaced as a whole, and only by one that loads and passes
+//! [`ListenerSecurity::check_replaces`]. So a half-written file or a wrong password leaves it as it was. Open
+//! connections are not touched.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -73,7 +74,8 @@ impl Transport {
         Ok(())
     }
 
-    /// Checks the listeners that a change of the settings `names` touches. Waits for the disk if there are any.
+    /// Checks the listeners that a change of the settings `names` touches. Waits for the disk if there are
+    /// any.
     pub(crate) fn check(
         &self,
         after: &Layers,
@@ -102,7 +104,8 @@ impl Transport {
     }
 }
 
-/// Starts the tasks that keep certificates and signing keys current. A node without secured listeners has none.
+/// Starts the tasks that keep certificates and signing keys current. A node without secured listeners has
+/// none.
 pub(crate) fn watch(broker: &Arc<Broker>) {
     let (environment, transport) = (broker.environment(), &broker.security.transport);
     for secured in transport.secured() {

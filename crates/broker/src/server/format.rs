@@ -1,8 +1,10 @@
-//! Formatting: making the log directories of a node ready for a cluster, as Kafka's `kafka-storage format` does.
+//! Formatting: making the log directories of a node ready for a cluster, as Kafka's `kafka-storage format`
+//! does.
 //!
-//! Every directory gets its `meta.properties`. A controller's metadata directory gets the snapshot that the cluster begins with: the levels
-//! of its features and, where the metadata log holds the voters (`kraft.version` 1, KIP-853), the first of them. The snapshot is written
-//! first: a directory counts as formatted once it has its `meta.properties`.
+//! Every directory gets its `meta.properties`. A controller's metadata directory gets the snapshot that the
+//! cluster begins with: the levels of its features and, where the metadata log holds the voters
+//! (`kraft.version` 1, KIP-853), the first of them. The snapshot is written first: a directory counts as
+//! formatted once it has its `meta.properties`.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -32,7 +34,8 @@ pub struct FormatOptions {
     pub cluster_id: String,
     /// Who votes first.
     pub controllers: InitialControllers,
-    /// The release (`4.4`) or metadata version (`4.4-IV2`) that features begin with; the latest if none is given.
+    /// The release (`4.4`) or metadata version (`4.4-IV2`) that features begin with; the latest if none is
+    /// given.
     pub release_version: Option<String>,
     /// Levels of features that are not to begin with the release's default.
     pub features: BTreeMap<String, i16>,
@@ -184,11 +187,12 @@ fn known_features() -> String {
     FEATURES.map(|feature| feature.name).join(", ")
 }
 
-/// Formats the directories of a node that are not formatted yet. Returns all of them, in the order of the settings, the metadata
-/// directory last where it is one of its own. The node must not be running.
+/// Formats the directories of a node that are not formatted yet. Returns all of them, in the order of the
+/// settings, the metadata directory last where it is one of its own. The node must not be running.
 ///
 /// # Errors
-/// What is wrong with the options or the directories. What was formatted before a disk refused stays formatted.
+/// What is wrong with the options or the directories. What was formatted before a disk refused stays
+/// formatted.
 pub fn format(
     environment: &Environment,
     node: &NodeConfig,

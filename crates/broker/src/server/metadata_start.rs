@@ -1,4 +1,5 @@
-//! From a folder to a running metadata quorum: formatting, the latest snapshot, the log behind it, and the machine on top.
+//! From a folder to a running metadata quorum: formatting, the latest snapshot, the log behind it, and the
+//! machine on top.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -37,8 +38,8 @@ pub(crate) struct Metadata {
     pub(crate) bootstrap: Vec<MetadataRecord<'static>>,
 }
 
-/// Writes the snapshot that a new cluster begins with: a static quorum where the settings name voters, else one whose only
-/// voter, this node, stands in the log.
+/// Writes the snapshot that a new cluster begins with: a static quorum where the settings name voters, else
+/// one whose only voter, this node, stands in the log.
 pub(crate) fn format(
     environment: &Environment,
     dir: &Path,
@@ -101,7 +102,8 @@ pub(crate) fn open(
     };
     if let Some(record) = &quorum_records.voters {
         start.voters = VoterSet::from_record(record);
-        // Those of the formatting snapshot are in no log yet; those of a later one are as old as its last record.
+        // Those of the formatting snapshot are in no log yet; those of a later one are as old as its last
+        // record.
         start.voters_offset = if is_formatting { -1 } else { latest.end_offset - 1 };
     }
     batches.iter().for_each(|batch| note_control_records(batch, &mut start));
@@ -115,7 +117,8 @@ pub(crate) fn open(
     Ok(Metadata { quorum, outputs, image, batches, bootstrap })
 }
 
-/// What a new cluster begins with: as the folder was formatted, by this software or by Kafka's, whose snapshot may hold the voters alone.
+/// What a new cluster begins with: as the folder was formatted, by this software or by Kafka's, whose
+/// snapshot may hold the voters alone.
 fn bootstrap_records(
     log: &MetadataLog,
     snapshots: &[SnapshotId],
@@ -137,7 +140,8 @@ fn finds_others(node: &NodeConfig, ports: &BTreeMap<String, u16>, voters: &Voter
     voters.ids().any(|id| id != node.node_id) || node.bootstrap_servers.iter().any(is_other)
 }
 
-/// Whether a node is a cluster of its own, as far as the settings tell: a cluster of several must not be begun by each of its nodes.
+/// Whether a node is a cluster of its own, as far as the settings tell: a cluster of several must not be
+/// begun by each of its nodes.
 pub(crate) fn stands_alone(node: &NodeConfig, ports: &BTreeMap<String, u16>) -> bool {
     let is_only_voter = node.voters.iter().all(|voter| voter.id == node.node_id);
     let is_only_server = node.bootstrap_servers.iter().all(|server| is_own(node, ports, server));
@@ -184,7 +188,8 @@ fn check_contiguous(log: &MetadataLog, latest: SnapshotId) -> Result<(), Directo
     Ok(())
 }
 
-/// The image of a snapshot. The formatting snapshot is no part of it: its records come again as the log's first.
+/// The image of a snapshot. The formatting snapshot is no part of it: its records come again as the log's
+/// first.
 fn load(
     log: &MetadataLog,
     snapshots: &[SnapshotId],

@@ -1,7 +1,8 @@
 //! Starting and stopping a broker.
 //!
-//! Start: open the listening sockets (so that a taken port changes nothing on disk), lock and if need be format the log directories, replay
-//! the metadata log, load the partitions, take part in the quorum, register, and only then accept clients. Stop: the reverse.
+//! Start: open the listening sockets (so that a taken port changes nothing on disk), lock and if need be
+//! format the log directories, replay the metadata log, load the partitions, take part in the quorum,
+//! register, and only then accept clients. Stop: the reverse.
 
 use std::io;
 use std::net::SocketAddr;
@@ -237,8 +238,8 @@ impl Starting {
     }
 }
 
-/// The epoch at the last clean stop of all directories, −1 if there is one that was never stopped cleanly. The controller knows whether
-/// the broker has had another one since.
+/// The epoch at the last clean stop of all directories, −1 if there is one that was never stopped cleanly.
+/// The controller knows whether the broker has had another one since.
 fn previous_epoch(dirs: &LogDirs) -> i64 {
     let epochs = dirs.directories().iter().map(|directory| directory.previous_broker_epoch());
     epochs.collect::<Option<Vec<_>>>().and_then(|epochs| epochs.into_iter().min()).unwrap_or(-1)
@@ -329,7 +330,8 @@ fn coordinators(environment: &Environment, config: &BrokerConfig) -> Coordinator
     }
 }
 
-/// Registers what this node is, and waits until the cluster has taken it in. Says now and then that it still waits.
+/// Registers what this node is, and waits until the cluster has taken it in. Says now and then that it still
+/// waits.
 async fn join(
     broker: &Arc<Broker>,
     registration: &Registration,
@@ -367,8 +369,8 @@ fn say_what_is_waited_for(broker: &Broker) {
     }
 }
 
-/// The metadata is known now: what it does not know of is set aside, and moves that were interrupted go on. A topic that is made just
-/// then is left alone: its folders are there before its image is.
+/// The metadata is known now: what it does not know of is set aside, and moves that were interrupted go on. A
+/// topic that is made just then is left alone: its folders are there before its image is.
 async fn settle(broker: &Arc<Broker>) -> Result<(), StartError> {
     let _following = broker.following.lock().await;
     let settling = broker.clone();
@@ -469,7 +471,8 @@ impl Server {
     }
 }
 
-/// Gives up the lead of the quorum. The only voter still leads after that, and waits longer for its observers.
+/// Gives up the lead of the quorum. The only voter still leads after that, and waits longer for its
+/// observers.
 async fn resign(broker: &Broker) {
     let mut resigned = std::pin::pin!(broker.controller().resign());
     let is_late =

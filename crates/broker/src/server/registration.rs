@@ -1,7 +1,8 @@
 //! This node's place in the cluster: it registers, says that it lives, and takes its leave.
 //!
-//! Invariants: a broker is unfenced only once it knows the metadata that was there when it registered; and an answer of the controller is
-//! believed whichever node it comes from, because requests carry the broker's epoch.
+//! Invariants: a broker is unfenced only once it knows the metadata that was there when it registered; and an
+//! answer of the controller is believed whichever node it comes from, because requests carry the broker's
+//! epoch.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -67,8 +68,8 @@ pub enum RegistrationError {
 }
 
 impl Registration {
-    /// Registers the broker and has it unfenced: from then on it leads partitions. `settle` is called in between, when the broker knows all
-    /// metadata that the controller had when it registered.
+    /// Registers the broker and has it unfenced: from then on it leads partitions. `settle` is called in
+    /// between, when the broker knows all metadata that the controller had when it registered.
     pub(crate) async fn register<E>(
         &self,
         broker: &Arc<Broker>,
@@ -85,7 +86,8 @@ impl Registration {
         Ok(())
     }
 
-    /// Registers, and waits until the broker knows the metadata that was there when it did; registers anew if that is forgotten meanwhile.
+    /// Registers, and waits until the broker knows the metadata that was there when it did; registers anew if
+    /// that is forgotten meanwhile.
     async fn catch_up(&self, broker: &Arc<Broker>) -> Result<(), RegistrationError> {
         loop {
             self.register_incarnation(broker).await?;
@@ -95,8 +97,8 @@ impl Registration {
         }
     }
 
-    /// Has the controller give this incarnation its epoch, within `initial.broker.registration.timeout.ms`. One that died without a word may
-    /// still count as alive: its session is waited for.
+    /// Has the controller give this incarnation its epoch, within `initial.broker.registration.timeout.ms`.
+    /// One that died without a word may still count as alive: its session is waited for.
     async fn register_incarnation(&self, broker: &Arc<Broker>) -> Result<(), RegistrationError> {
         let broker_id = broker.node_id();
         let patience_ms = broker.config().initial_broker_registration_timeout_ms.max(0) as u64;
@@ -138,7 +140,8 @@ impl Registration {
         }
     }
 
-    /// Heartbeats until the broker stops: at every interval, and at once where the controller waits to hear something.
+    /// Heartbeats until the broker stops: at every interval, and at once where the controller waits to hear
+    /// something.
     pub(crate) async fn keep_alive(self: Arc<Self>, broker: Arc<Broker>) {
         let mut wait_ms = heartbeat_interval_ms(&broker);
         let mut departures = Departures::new(&broker);
@@ -165,7 +168,8 @@ impl Registration {
         }
     }
 
-    /// Amends the registration: at a metadata.version that has no room for log directories the controller left them out.
+    /// Amends the registration: at a metadata.version that has no room for log directories the controller
+    /// left them out.
     async fn name_directories(&self, broker: &Arc<Broker>) {
         tracing::info!(
             "metadata.version supports log directories now; registering this broker's directories"
@@ -285,7 +289,8 @@ enum Wish {
     ShutDown,
 }
 
-/// Heartbeats until an answer is as wanted. False when the controller does not know the broker under its epoch: then none ever is.
+/// Heartbeats until an answer is as wanted. False when the controller does not know the broker under its
+/// epoch: then none ever is.
 async fn heartbeat_until(
     broker: &Broker,
     wish: Wish,
@@ -327,8 +332,8 @@ async fn heartbeat(broker: &Broker, wish: Wish) -> Option<BrokerHeartbeatRespons
     Some(answer)
 }
 
-/// Has this broker's leaderships moved away, as far as others can take them, and the broker fenced. Takes no longer than a session: after
-/// that the controller takes them away anyway.
+/// Has this broker's leaderships moved away, as far as others can take them, and the broker fenced. Takes no
+/// longer than a session: after that the controller takes them away anyway.
 pub(crate) async fn leave(broker: &Broker) {
     let is_alone =
         !broker.image().cluster.brokers().any(|other| other.id != broker.node_id() && !other.fenced);

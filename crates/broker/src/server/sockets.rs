@@ -1,4 +1,5 @@
-//! The sockets that a node listens on. They are open before anything else is touched, and accept once there is somebody to answer.
+//! The sockets that a node listens on. They are bound before any data is touched, and accept connections once
+//! the node can answer.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -98,8 +99,8 @@ async fn bind_address(
 }
 
 impl Socket {
-    /// Whether `max.connections` holds here: for clients, never for controllers, and not for brokers where they have a listener of their
-    /// own, so that clients cannot cut them off.
+    /// Whether `max.connections` holds here: for clients, never for controllers, and not for brokers where
+    /// they have a listener of their own, so that clients cannot cut them off.
     fn is_limited(&self, broker: &Broker) -> bool {
         let is_for_brokers = self.name == broker.fetchers().listener() && !self.is_only;
         self.role == ListenerRole::Broker && !is_for_brokers

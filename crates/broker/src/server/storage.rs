@@ -1,7 +1,8 @@
 //! The log directories at a start: whose they are, whether they belong together, and the logs in them.
 //!
-//! A start must never take data for nothing and begin anew on top of it. So a directory is formatted only when there is no
-//! partition in it, a cluster is begun only when no directory belongs to one, and where one does, the metadata log must be there.
+//! A start must never take data for nothing and begin anew on top of it. So a directory is formatted only
+//! when there is no partition in it, a cluster is begun only when no directory belongs to one, and where one
+//! does, the metadata log must be there.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -106,7 +107,8 @@ pub(crate) struct Storage {
     pub(crate) metadata: metadata_start::Metadata,
 }
 
-/// Opens the directories and everything in them. `ports` has the ports that the listeners really have, by name.
+/// Opens the directories and everything in them. `ports` has the ports that the listeners really have, by
+/// name.
 pub(crate) fn open(
     environment: &Environment,
     node: &NodeConfig,
@@ -164,7 +166,8 @@ fn open_metadata_dirs(
     Ok(Some(Arc::new(LogDirs::open(environment.disk.clone(), path, open_files_max)?)))
 }
 
-/// How many log files are kept open: half of the files that the process may have. The others are for connections.
+/// How many log files are kept open: half of the files that the process may have. The others are for
+/// connections.
 pub(crate) fn open_files_max(disk: &dyn Disk) -> usize {
     (disk.open_files_max() / 2).clamp(1, OPEN_FILES_MAX) as usize
 }
@@ -191,8 +194,9 @@ fn identify(
         return Err(DirectoryError::Unformatted { path: metadata_dir.path().to_owned() }.into());
     }
     let (cluster_id, directory_id) = (random_uuid(environment).to_string(), random_uuid(environment));
-    // The voter in the snapshot is this node's metadata directory, so the snapshot must know the id that it will get. And the snapshot
-    // comes first: a directory counts as formatted once it has its meta.properties.
+    // The voter in the snapshot is this node's metadata directory, so the snapshot must know the id that it
+    // will get. And the snapshot comes first: a directory counts as formatted once it has its
+    // meta.properties.
     metadata_start::format(environment, metadata_dir.path(), directory_id, node)?;
     of_metadata.format_directory(metadata_dir, &cluster_id, node.node_id, directory_id)?;
     tracing::info!("formatted {} for a new cluster {cluster_id}", metadata_dir.path().display());
@@ -237,7 +241,8 @@ fn list(disk: &dyn Disk, dir: &Path) -> Result<Vec<klamm_log::disk::Entry>, Stor
     })
 }
 
-/// Checks that nothing is lost and that nothing would be formatted that is in use. The first directory is the metadata directory.
+/// Checks that nothing is lost and that nothing would be formatted that is in use. The first directory is the
+/// metadata directory.
 fn check(disk: &dyn Disk, node: &NodeConfig, found: &[Found<'_>]) -> Result<(), StartError> {
     let metadata = &found[0];
     let metadata_dir = metadata.directory.path().to_owned();
@@ -325,8 +330,8 @@ pub(crate) fn random_uuid(environment: &Environment) -> Uuid {
     }
 }
 
-/// The settings of topics' logs as the metadata log on this node has them, committed or not. Recovery depends on them: it tells what
-/// compaction took from what is missing, and which producers are remembered.
+/// The settings of topics' logs as the metadata log on this node has them, committed or not. Recovery depends
+/// on them: it tells what compaction took from what is missing, and which producers are remembered.
 struct StoredSettings {
     layers: Layers,
     config: BrokerConfig,

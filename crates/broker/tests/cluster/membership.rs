@@ -81,8 +81,8 @@ fn any_broker_makes_a_topic() {
     }
 }
 
-/// A broker that has registered gets replicas while it is not yet ready. They are no strays, though the image that it has when it looks
-/// for those may be the one before them.
+/// A broker that has registered gets replicas while it is not yet ready. They are no strays, though the image
+/// that it has when it looks for those may be the one before them.
 #[test]
 fn replicas_that_are_placed_on_a_starting_broker_stay() {
     let mut cluster = Cluster::new(SPLIT, &[]);

@@ -45,7 +45,8 @@ fn acknowledged_records_outlive_their_leader() {
     assert_eq!(found, expected);
 }
 
-/// Kills the leader with records that the followers have not fetched yet. Returns it, and one of those that are left.
+/// Kills the leader with records that the followers have not fetched yet. Returns it, and one of those that
+/// are left.
 fn leader_dies_ahead(replicated: &mut Replicated) -> (i32, i32) {
     replicated.produce_until_acknowledged(1, "everywhere");
     replicated.settles();
@@ -60,7 +61,8 @@ fn leader_dies_ahead(replicated: &mut Replicated) -> (i32, i32) {
     (old, witness)
 }
 
-/// What the followers had not fetched yet when the leader died is only in its log, and goes when it comes back.
+/// What the followers had not fetched yet when the leader died is only in its log, and goes when it comes
+/// back.
 #[test]
 fn a_leader_that_comes_back_follows_the_new_one() {
     let mut replicated = Replicated::new("1");
@@ -178,7 +180,8 @@ fn delete_records(replicated: &Replicated, witness: i32, offset: i64) {
     assert_eq!((answer.error_code, answer.low_watermark), (ErrorCode::NONE, offset));
 }
 
-/// What is deleted ends in the middle of a batch: a new replica gets that batch whole, and has the same log start.
+/// What is deleted ends in the middle of a batch: a new replica gets that batch whole, and has the same log
+/// start.
 #[test]
 fn a_new_replica_begins_in_the_middle_of_a_batch() {
     let replicated = Replicated::new("1");

@@ -6,7 +6,8 @@ use crate::connection::Connection;
 use crate::layout::Layout;
 use crate::schema::{Field, Fixed, Struct, Type, Versions};
 
-/// Returns each API and version that ApiVersions advertises, which is the dispatch table. Logins are left out.
+/// Returns each API and version that ApiVersions advertises, which is the dispatch table. Logins are left
+/// out.
 pub(crate) fn served(connection: &mut Connection<'_>) -> Vec<(&'static str, i16)> {
     let advertised = connection.call("ApiVersions", 0, &json!({}));
     let all = advertised["ApiKeys"].as_array().unwrap().iter().flat_map(|entry| {

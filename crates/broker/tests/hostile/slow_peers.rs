@@ -10,7 +10,8 @@ use crate::running::{
     Running, fetch_frame, framed, golden_batches, golden_request, read_frame, resident_bytes,
 };
 
-/// Writes the same again and again until the other side takes no more, or `bytes_max`; how many bytes it took.
+/// Writes the same again and again until the other side takes no more, or `bytes_max`; how many bytes it
+/// took.
 fn write_until_stuck(stream: &mut TcpStream, bytes: &[u8], bytes_max: usize) -> Result<usize, ErrorKind> {
     stream.set_write_timeout(Some(Duration::from_millis(200))).unwrap();
     let mut written = 0;

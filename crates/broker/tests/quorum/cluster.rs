@@ -72,7 +72,8 @@ impl Cluster {
         leader.ask(request, version).unwrap()
     }
 
-    /// Has the controller decide something, a setting of all brokers; its record is in the metadata log once it has answered.
+    /// Has the controller decide something, a setting of all brokers; its record is in the metadata log once
+    /// it has answered.
     pub(crate) fn decide(&self, retention_ms: u32) {
         let response = self.ask(&alter_retention(retention_ms), 1);
         assert_eq!(response.responses[0].error_code, ErrorCode::NONE, "{response:?}");

@@ -10,7 +10,8 @@ use klamm_protocol::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest, Upda
 use crate::cluster::Cluster;
 use crate::node::{CLUSTER_ID, Node, free_port};
 
-/// A leader that only falls silent is waited for longer than any test waits, so what happens before is not for that reason.
+/// A leader that only falls silent is waited for longer than any test waits, so what happens before is not
+/// for that reason.
 const PATIENT: &str = "controller.quorum.fetch.timeout.ms=60000";
 
 /// The nodes' metadata logs are the same bytes.

@@ -1,6 +1,7 @@
 //! Answers to Fetch at their limits, for generated partitions, batches and limits.
 //!
-//! A client takes a piece of a batch for a record that is larger than it allows, so a limit may only cut between batches.
+//! A client takes a piece of a batch for a record that is larger than it allows, so a limit may only cut
+//! between batches.
 
 use std::cell::Cell;
 
@@ -96,7 +97,8 @@ impl<'a> Client<'a> {
         }
     }
 
-    /// The request; it asks for a wait of weeks where the limits let through less than there is. One batch passes whatever they are.
+    /// The request; it asks for a wait of weeks where the limits let through less than there is. One batch
+    /// passes whatever they are.
     fn request(&self) -> FetchRequest<'static> {
         let Case { partition_max_bytes, max_bytes, .. } = *self.case;
         let is_cut =

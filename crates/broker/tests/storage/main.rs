@@ -1,4 +1,5 @@
-//! Brokers and their log directories: what they start on, what they refuse, what becomes of failing disks, and what readers get.
+//! Brokers and their log directories: what they start on, what they refuse, what becomes of failing disks,
+//! and what readers get.
 
 mod fetches;
 mod formatting;

@@ -37,7 +37,8 @@ fn exists(disk: &SimulatedDisk, path: &str) -> bool {
     disk.metadata(Path::new(path)).is_ok()
 }
 
-/// Writes to all topics until their folders are in a directory. A replica that is just swapped may refuse, and only then.
+/// Writes to all topics until their folders are in a directory. A replica that is just swapped may refuse,
+/// and only then.
 fn write_until_moved(node: &Node, disk: &SimulatedDisk, dir: &str) {
     let began = Instant::now();
     while !TOPICS.iter().all(|topic| exists(disk, &format!("{dir}/{topic}-0"))) {

@@ -121,7 +121,8 @@ fn a_gap_between_snapshot_and_metadata_log_is_named() {
     );
 }
 
-/// A node that stopped while a loaded snapshot took the log's place: to followers the older one would stand for the log's beginning.
+/// A node that stopped while a loaded snapshot took the log's place: to followers the older one would stand
+/// for the log's beginning.
 #[test]
 fn snapshots_before_the_metadata_logs_start_are_removed() {
     let disk = used(ONE);

@@ -89,8 +89,8 @@ pub struct ProducerState {
 }
 
 impl Admin {
-    /// The brokers of the cluster; fenced ones too if asked for and the broker knows how. The controllers, where
-    /// controllers are asked.
+    /// The brokers of the cluster; fenced ones too if asked for and the broker knows how. The controllers,
+    /// where controllers are asked.
     pub async fn describe_cluster(&self, include_fenced: bool) -> Result<ClusterDescription, AdminError> {
         let asks_controllers = self.cluster.config().asks_controllers();
         let request = |include_fenced_brokers| DescribeClusterRequest {
@@ -173,8 +173,8 @@ impl Admin {
         Ok(outcomes)
     }
 
-    /// Elects leaders of these partitions, or of all that need one. Partitions that have the right leader already
-    /// answer ELECTION_NOT_NEEDED.
+    /// Elects leaders of these partitions, or of all that need one. Partitions that have the right leader
+    /// already answer ELECTION_NOT_NEEDED.
     pub async fn elect_leaders(
         &self,
         election: ElectionType,

@@ -69,8 +69,8 @@ pub struct GroupMember {
 }
 
 impl Admin {
-    /// All groups of all brokers, by id; of certain states (`Stable`, `Empty`, …) or kinds (`Classic`, `Consumer`, …)
-    /// only, if any are given.
+    /// All groups of all brokers, by id; of certain states (`Stable`, `Empty`, …) or kinds (`Classic`,
+    /// `Consumer`, …) only, if any are given.
     pub async fn list_groups(
         &self,
         states: &[&str],

@@ -1,4 +1,4 @@
-//! Where brokers keep what: their log directories.
+//! Brokers' log directories and the replicas in them.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
 //! The admin client: one method an operation, each with its own retries.
 //!
-//! A method fails as a whole with an [`AdminError`] when no answer could be had; what the cluster refused item by
-//! item stands beside the item as a [`Refusal`].
+//! A method fails as a whole with an [`AdminError`] when no answer came. An item that the cluster refused
+//! comes back with its [`Refusal`].
 
 mod acls;
 mod assigned_groups;

@@ -14,8 +14,8 @@ use crate::cluster::Cluster;
 impl Admin {
     /// Asks each partition's leader, as long as an answer says that it is worth trying again.
     ///
-    /// `ask` sends what concerns one broker and returns an answer for each of its partitions; partitions it leaves
-    /// out count as not answered.
+    /// `ask` sends what concerns one broker and returns an answer for each of its partitions; partitions it
+    /// leaves out count as not answered.
     pub(super) async fn ask_leaders<T, F>(
         &self,
         partitions: Vec<TopicPartition>,

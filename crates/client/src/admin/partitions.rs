@@ -29,7 +29,8 @@ pub struct PartitionDescription {
 }
 
 impl Admin {
-    /// The partitions of these topics, by name and index. Topics that do not exist, or not any more, are left out.
+    /// The partitions of these topics, by name and index. Topics that do not exist, or not any more, are left
+    /// out.
     pub async fn describe_partitions<S: AsRef<str>>(
         &self,
         topics: impl IntoIterator<Item = S>,

@@ -1,4 +1,4 @@
-//! The metadata quorum: who votes, who follows, and changes of both (KIP-853).
+//! The metadata quorum: voters, observers, and changes of the voter set (KIP-853).
 
 use std::collections::BTreeMap;
 
@@ -75,7 +75,8 @@ impl Admin {
         })
     }
 
-    /// Makes an observer of the metadata log a voter. `listeners` are name, host and port of its controller listeners.
+    /// Makes an observer of the metadata log a voter. `listeners` are name, host and port of its controller
+    /// listeners.
     pub async fn add_raft_voter(
         &self,
         voter: i32,

@@ -31,8 +31,8 @@ impl Reassignment {
 }
 
 impl Admin {
-    /// Gives partitions these replicas, the preferred leader first; `None` cancels a move under way. The answer says
-    /// that it has begun: [`Admin::list_partition_reassignments`] shows what is still under way.
+    /// Gives partitions these replicas, the preferred leader first; `None` cancels a move under way. The
+    /// answer says that it has begun: [`Admin::list_partition_reassignments`] shows what is still under way.
     pub async fn alter_partition_reassignments(
         &self,
         replicas: &BTreeMap<TopicPartition, Option<Vec<i32>>>,

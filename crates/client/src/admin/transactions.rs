@@ -1,4 +1,4 @@
-//! Transactions: who has which, and ending one that was left behind.
+//! Listing, describing and aborting transactions.
 
 use std::collections::BTreeMap;
 
@@ -198,7 +198,8 @@ impl Admin {
             .await
     }
 
-    /// Aborts open transactions on their partitions, without their coordinator: for those that it does not know any more.
+    /// Aborts open transactions on their partitions, without their coordinator: for those that it does not
+    /// know any more.
     pub async fn abort_transactions(
         &self,
         transactions: &[OpenTransaction],
@@ -237,8 +238,9 @@ impl Admin {
         .await
     }
 
-    /// Open transactions that their coordinator does not know: they hold up readers of committed records for ever. Only those
-    /// whose last record is older than `longer_than_ms` count, since a transaction may just have begun.
+    /// Open transactions that their coordinator does not know: they hold up readers of committed records for
+    /// ever. Only those whose last record is older than `longer_than_ms` count, since a transaction may just
+    /// have begun.
     pub async fn find_hanging_transactions(
         &self,
         partitions: &[TopicPartition],

@@ -9,16 +9,16 @@ use super::{Cluster, NodeKey};
 use crate::connection::Connection;
 use crate::error::{BrokerName, ConnectError};
 
-/// How long a broker may take to let us in before another one is tried beside it: many round trips, but far less than
-/// `socket.connection.setup.timeout.ms`. The kernel takes a connection in the name of a process that hangs, so only its silence
-/// tells.
+/// How long a broker may take to let us in before another one is tried beside it: many round trips, but far
+/// less than `socket.connection.setup.timeout.ms`. The kernel takes a connection in the name of a process
+/// that hangs, so only its silence tells.
 pub(super) const ALONE: Duration = Duration::from_secs(1);
 
 type Attempt<'a> = Pin<Box<dyn Future<Output = Result<Connection, ConnectError>> + Send + 'a>>;
 
 impl Cluster {
-    /// The first of these that lets us in. They are tried in this order, the next one when those before have failed or kept
-    /// silent for a while.
+    /// The first of these that lets us in. They are tried in this order, the next one when those before have
+    /// failed or kept silent for a while.
     pub(super) async fn first_of(
         &self,
         candidates: Vec<(NodeKey, BrokerName)>,

@@ -16,8 +16,9 @@ use crate::error::{ConnectError, RequestError};
 pub(crate) const CONTROLLER_ENDPOINTS: i8 = 2;
 
 impl Cluster {
-    /// Sends a request to the node that metadata names as controller. In a KRaft cluster that is the active controller
-    /// where controllers are asked, and else a broker that passes it on. `code` is what the response says as a whole.
+    /// Sends a request to the node that metadata names as controller. In a KRaft cluster that is the active
+    /// controller where controllers are asked, and else a broker that passes it on. `code` is what the
+    /// response says as a whole.
     pub(crate) async fn call_controller<R: Request>(
         &self,
         request: &R,

@@ -1,8 +1,9 @@
-//! What is known of the cluster: sans-IO. An immutable picture; an answer makes the next one out of it.
+//! The client's cache of cluster metadata: sans-IO. An immutable picture; an answer makes the next one out of
+//! it.
 //!
 //! Invariants:
-//! - Within one topic id a partition's leader epoch never goes back: an answer of a broker that lags behind does not
-//!   undo what is known (KIP-320). Another topic id is another topic.
+//! - Within one topic id a partition's leader epoch never goes back: an answer of a broker that lags behind
+//!   does not undo what is known (KIP-320). Another topic id is another topic.
 //! - A topic that the cluster says does not exist is not in the picture.
 
 use std::collections::{BTreeMap, HashMap};
@@ -60,7 +61,8 @@ pub struct Topic {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Metadata {
     pub(crate) brokers: BTreeMap<i32, Broker>,
-    /// Whom to send changes to: any broker a KRaft broker likes, the active controller where controllers were asked.
+    /// Whom to send changes to: any broker a KRaft broker likes, the active controller where controllers were
+    /// asked.
     pub(crate) controller: Option<i32>,
     topics: HashMap<Arc<str>, Arc<Topic>>,
     names: HashMap<Uuid, Arc<str>>,

@@ -155,8 +155,8 @@ impl Cluster {
         known.chain(bootstrap).collect()
     }
 
-    /// One of the candidates' connections that is open already, another one each time: a broker that has lost its
-    /// cluster answers like any other, with leaders that are no more.
+    /// One of the candidates' connections that is open already, another one each time: a broker that has lost
+    /// its cluster answers like any other, with leaders that are no more.
     fn open_connection(&self, candidates: &[(NodeKey, BrokerName)], start: usize) -> Option<Connection> {
         let slots = self.slots.lock();
         let (before, behind) = candidates.split_at(start % candidates.len().max(1));

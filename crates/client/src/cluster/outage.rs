@@ -1,7 +1,7 @@
 //! A cluster none of whose addresses takes a connection.
 //!
-//! A client that runs for long waits for its cluster to come back. Somebody who has just typed a command is better told
-//! at once that nobody listens there: `refusal_timeout_ms` ends such a wait, as long as the cluster has never answered.
+//! A client that runs for long waits for its cluster to come back. A command-line user should learn at once
+//! that no broker listens. `refusal_timeout_ms` ends such a wait, as long as the cluster has never answered.
 
 use std::time::Duration;
 

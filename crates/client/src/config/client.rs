@@ -1,4 +1,4 @@
-//! What every client has: where the cluster is, and how patient to be with it.
+//! Settings of all clients: bootstrap servers, time-outs and back-off.
 
 use klamm_net::SecuritySettings;
 
@@ -9,7 +9,8 @@ use super::{ConfigError, Setting, WITHOUT_EFFECT, parse, security, set_in};
 pub struct ClientConfig {
     /// `bootstrap.servers`: brokers to learn the cluster from, as host and port.
     pub bootstrap_servers: Vec<(String, u16)>,
-    /// `bootstrap.controllers`: controllers to ask instead of brokers (KIP-919); only of use to admin clients.
+    /// `bootstrap.controllers`: controllers to ask instead of brokers (KIP-919); only of use to admin
+    /// clients.
     pub bootstrap_controllers: Vec<(String, u16)>,
     /// `client.id`: the name that appears in the broker's logs and quotas.
     pub client_id: String,
@@ -31,8 +32,8 @@ pub struct ClientConfig {
     pub connection_setup_timeout_ms: u64,
     /// `connections.max.idle.ms`: a connection unused for so long is closed.
     pub connections_max_idle_ms: u64,
-    /// How long every address may refuse connections before a client that has never reached its cluster gives up; `None`
-    /// for as long as it waits for answers. Kafka has no setting for it.
+    /// How long every address may refuse connections before a client that has never reached its cluster gives
+    /// up; `None` for as long as it waits for answers. Kafka has no setting for it.
     pub refusal_timeout_ms: Option<u64>,
     /// `security.protocol`, `ssl.*` and `sasl.*`.
     pub security: SecuritySettings,

@@ -59,7 +59,8 @@ pub struct ConsumerConfig {
     pub group_instance_id: Option<String>,
     /// `group.protocol`.
     pub group_protocol: GroupProtocol,
-    /// `group.remote.assignor`: the coordinator's assignor, if not its default. For `group.protocol=consumer` only.
+    /// `group.remote.assignor`: the coordinator's assignor, if not its default. For `group.protocol=consumer`
+    /// only.
     pub group_remote_assignor: Option<String>,
     /// `partition.assignment.strategy`, the most wanted first.
     pub assignors: Vec<Assignor>,
@@ -67,7 +68,8 @@ pub struct ConsumerConfig {
     pub session_timeout_ms: i32,
     /// `heartbeat.interval.ms`.
     pub heartbeat_interval_ms: i64,
-    /// `max.poll.interval.ms`: a consumer not polled for so long leaves the group; also the rebalance timeout.
+    /// `max.poll.interval.ms`: a consumer not polled for so long leaves the group; also the rebalance
+    /// timeout.
     pub max_poll_interval_ms: i32,
     /// `enable.auto.commit`.
     pub enable_auto_commit: bool,

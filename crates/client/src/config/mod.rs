@@ -1,8 +1,8 @@
 //! The clients' settings, under the names Kafka's Java clients give them.
 //!
 //! Each setting stands once, in the table of the struct that holds its value; parsing, error messages, the
-//! list of names and "did you mean" all derive from the tables. A value is checked when it is set, so that a
-//! config struct in hand is a usable one; what depends on two settings is checked by `validate`.
+//! list of names and "did you mean" all derive from the tables. A value is checked when it is set, so every
+//! config struct is usable. `validate` checks rules that involve two settings.
 
 mod client;
 mod consumer;

@@ -1,4 +1,5 @@
-//! The `ssl.*` and `sasl.*` settings. They are kept as text, and checked together when the first connection is opened.
+//! The `ssl.*` and `sasl.*` settings. They are kept as text, and checked together when the first connection
+//! is opened.
 
 use super::client::HasClient;
 use super::{Setting, parse};

@@ -1,7 +1,8 @@
 //! Frames out of received bytes, each in a buffer of its own: sans-IO.
 //!
-//! A response's bytes are kept as long as the records in them are, so every frame gets its own allocation; a large
-//! one is read straight into it. What a prefix announces is allocated only as bytes arrive.
+//! A response's bytes are kept as long as the records in them are, so every frame gets its own allocation; a
+//! large one is read straight into it. Memory for a frame is allocated as its bytes arrive, not when its size
+//! is announced.
 
 use klamm_net::FrameError;
 

@@ -1,7 +1,7 @@
 //! The certificates and credentials of a client's connections.
 //!
-//! They are loaded for the first connection, and again once a store's file has changed, so a long-lived client picks up a renewed
-//! certificate.
+//! They are loaded for the first connection, and again once a store's file has changed, so a long-lived
+//! client picks up a renewed certificate.
 
 use klamm_net::peer::LinkSecurity;
 use klamm_net::tls::StoreDigest;

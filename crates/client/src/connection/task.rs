@@ -1,10 +1,11 @@
 //! The task of one connection: requests out in order, responses matched to them.
 //!
-//! Kafka answers the requests of a connection in the order in which they came, so the requests on their way are
-//! a queue and a response belongs to its front. A response out of that order means that one side has lost count,
-//! and the connection ends. Whoever still waits then is told so by its sender being dropped.
+//! Kafka answers the requests of a connection in the order in which they came, so the requests on their way
+//! are a queue and a response belongs to its front. A response out of that order means that one side has lost
+//! count, and the connection ends. Waiting requests then fail, because their senders are dropped.
 //!
-//! When the SASL session is due for renewal, the next request waits until those in flight are answered and the login is done.
+//! When the SASL session is due for renewal, the next request waits until those in flight are answered and
+//! the login is done.
 
 use std::collections::VecDeque;
 use std::io;
@@ -20,7 +21,8 @@ use super::frames::FrameReader;
 #[derive(Debug)]
 pub(super) struct Outgoing {
     pub(super) frame: Vec<u8>,
-    /// Where the response goes; a request without a response (produce with `acks=0`) is done when it is written.
+    /// Where the response goes; a request without a response (produce with `acks=0`) is done when it is
+    /// written.
     pub(super) reply: oneshot::Sender<Vec<u8>>,
     pub(super) expects_response: bool,
 }
@@ -126,7 +128,8 @@ impl Task {
                 while self.written < request.frame.len() {
                     self.written += ready!(stream.poll_write(cx, &request.frame[self.written..], more))?;
                 }
-                // Reading goes on with a flush that is pending. A request without a response counts as sent only after it.
+                // Reading goes on with a flush that is pending. A request without a response counts as sent
+                // only after it.
                 if stream.poll_flush(cx)?.is_pending() && !request.expects_response {
                     return Poll::Pending;
                 }

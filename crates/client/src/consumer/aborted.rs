@@ -1,7 +1,7 @@
 //! Which batches of a `read_committed` fetch belong to aborted transactions: sans-IO.
 //!
-//! The broker names the aborted transactions that overlap the answer by producer and first offset. A producer's
-//! transactional batches from there on are void until its abort marker.
+//! The broker names the aborted transactions that overlap the answer by producer and first offset. A
+//! producer's transactional batches from there on are void until its abort marker.
 
 use std::collections::BTreeSet;
 

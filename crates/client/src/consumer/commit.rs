@@ -49,8 +49,8 @@ pub(super) enum Done {
     Processed,
 }
 
-/// Commits the positions of what is done with. Commits take turns and each takes its positions when its turn has come, so that one
-/// that is tried again cannot undo another that began later.
+/// Commits the positions of what is done with. Commits take turns and each takes its positions when its turn
+/// has come, so that one that is tried again cannot undo another that began later.
 pub(super) async fn commit_positions(shared: &Shared, done: Done) -> Result<(), CommitError> {
     let _turn = shared.committing.lock().await;
     let (offsets, committer) = {
@@ -79,9 +79,9 @@ pub(super) async fn commit_offsets(
     commit(shared, offsets, &committer).await
 }
 
-/// A subscribed consumer commits as a member, and for what it still has. As nobody it could move a group's offsets back while
-/// that has no members; and where the partitions are lost and the application does not know yet, it must not take a commit of
-/// nothing for one of what it was given.
+/// A subscribed consumer commits as a member, and for what it still has. As nobody it could move a group's
+/// offsets back while that has no members; and where the partitions are lost and the application does not
+/// know yet, it must not take a commit of nothing for one of what it was given.
 fn check_membership(
     state: &State,
     offsets: &BTreeMap<TopicPartition, GroupOffset>,
@@ -93,9 +93,9 @@ fn check_membership(
     Ok(())
 }
 
-/// Commits offsets, looking the coordinator up again as long as answers say that it is worth it. All attempts are in the name of
-/// the generation in which the first was made: in a later one the partitions may be another member's. Once the partitions are lost there
-/// is no further attempt.
+/// Commits offsets, looking the coordinator up again as long as answers say that it is worth it. All attempts
+/// are in the name of the generation in which the first was made: in a later one the partitions may be
+/// another member's. Once the partitions are lost there is no further attempt.
 async fn commit(
     shared: &Shared,
     offsets: &BTreeMap<TopicPartition, GroupOffset>,

@@ -1,7 +1,8 @@
 //! The task behind a consumer: looks up where to start, fetches ahead, keeps the group membership.
 //!
-//! Each round looks at the shared state, starts what is due as background steps, and waits for one of them to end,
-//! for the application, or for the time something becomes due. At most one fetch per broker is on its way.
+//! Each round looks at the shared state, starts what is due as background steps, and waits for one of them to
+//! end, for the application, or for the time something becomes due. At most one fetch per broker is on its
+//! way.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -105,7 +106,8 @@ impl Driver {
     async fn wait(&mut self, wake_at: Option<i64>, now: i64) {
         let pause_ms = wake_at.map_or(u64::from(u32::MAX), |at| (at - now).max(0) as u64);
         let shared = Arc::clone(&self.shared);
-        // In this order, and not in a random one: what has happened is handled first, and runs can be repeated.
+        // In this order, and not in a random one: what has happened is handled first, and runs can be
+        // repeated.
         tokio::select! {
             biased;
             Some(event) = self.events.join_next(), if !self.events.is_empty() => {
@@ -167,7 +169,8 @@ impl Driver {
         let held_up: Vec<i32> = fetchables.full.iter().filter_map(leader).collect();
         let mut by_node: BTreeMap<i32, Vec<Fetchable>> = BTreeMap::new();
         for fetchable in fetchables.ready {
-            // A leader that was followed by another one may not know it, and have less than was read already (KIP-320).
+            // A leader that was followed by another one may not know it, and have less than was read already
+            // (KIP-320).
             let TopicPartition { topic, partition } = &fetchable.partition;
             let known_epoch = metadata.partition(topic, *partition).map_or(-1, |known| known.leader_epoch);
             match leader(&fetchable.partition).filter(|_| known_epoch >= fetchable.fetched_epoch) {

@@ -153,8 +153,9 @@ fn partition_answer(
     PartitionAnswer::Data(PartitionData { contents, corrupt, high_watermark, end_offset })
 }
 
-/// The batches up to the first damaged one, and what is wrong with that. It is told from this answer and not from
-/// another that begins with it: a broker that looks for the offset behind the good ones may pass over it.
+/// The batches up to the first damaged one, and what is wrong with that. It is told from this answer and not
+/// from another that begins with it: a broker that looks for the offset behind the good ones may pass over
+/// it.
 fn contents(
     frame: &Arc<Vec<u8>>,
     response: &PartitionResponse<'_>,

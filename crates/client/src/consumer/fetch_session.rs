@@ -1,6 +1,7 @@
 //! Incremental fetch sessions with one broker (KIP-227): sans-IO.
 //!
-//! The broker remembers which partitions a session fetches and from where; a request then names only what has changed.
+//! The broker remembers which partitions a session fetches and from where; a request then names only what has
+//! changed.
 //!
 //! Invariants:
 //! - `known` is what the broker has remembered, provided it has answered the last request of the session.
@@ -59,7 +60,8 @@ impl FetchSession {
         SessionFetch { session_id: self.id, session_epoch: self.epoch, changed, forgotten }
     }
 
-    /// Takes in the answer's header. False means that the answer holds nothing and a new session must be opened.
+    /// Takes in the answer's header. False means that the answer holds nothing and a new session must be
+    /// opened.
     pub(super) fn answered(&mut self, code: ErrorCode, session_id: i32) -> bool {
         if code.is_error() {
             self.reset();
@@ -76,8 +78,8 @@ impl FetchSession {
         true
     }
 
-    /// The request got lost, and with it what the broker may have remembered. An open session is closed by the
-    /// next full request, which names it.
+    /// The request got lost, and with it what the broker may have remembered. An open session is closed by
+    /// the next full request, which names it.
     pub(super) fn lost(&mut self) {
         self.epoch = 0;
         self.known.clear();

@@ -48,8 +48,8 @@ pub(super) struct GroupDriver {
     is_committed_before_revocation: bool,
     losses: u64,
     auto_commit_at_ms: i64,
-    /// Where this member leads: the topics of all members, with the numbers of partitions that the assignment was made from; none of a topic
-    /// that was not there.
+    /// Where this member leads: the topics of all members, with the numbers of partitions that the assignment
+    /// was made from; none of a topic that was not there.
     counts: BTreeMap<String, Option<i32>>,
 }
 
@@ -99,7 +99,8 @@ impl GroupDriver {
         [poll_at, revoke_at, commit_at, self.membership.next_ms()].into_iter().flatten().min()
     }
 
-    /// Tells the membership what to be a member for: nothing while the application is not polling, so that others can do the work.
+    /// Tells the membership what to be a member for: nothing while the application is not polling, so that
+    /// others can do the work.
     fn subscribe(&mut self, shared: &Shared) {
         let mut state = shared.state.lock();
         if std::mem::take(&mut state.has_unsubscribed) {

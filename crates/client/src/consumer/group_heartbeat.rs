@@ -1,4 +1,4 @@
-//! ConsumerGroupHeartbeat: what an assigned member says, and what it is answered.
+//! Requests and responses of ConsumerGroupHeartbeat.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

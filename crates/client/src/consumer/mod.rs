@@ -1,7 +1,8 @@
 //! The consumer: partitions assigned by hand or by a group, read batch by batch.
 //!
-//! What decides (positions and buffer, fetch sessions, aborted transactions, group membership, assignors) is
-//! sans-IO. One task, the [`driver`], does the talking and fetches ahead; [`Consumer::next`] takes from the buffer.
+//! The logic (positions and buffer, fetch sessions, aborted transactions, group membership, assignors) is
+//! sans-IO. One task, the [`driver`], does the talking and fetches ahead; [`Consumer::next`] takes from the
+//! buffer.
 
 mod aborted;
 mod commit;
@@ -46,8 +47,8 @@ pub enum Event {
     Records(Records),
     /// The group gave these partitions to this consumer.
     Assigned(Vec<TopicPartition>),
-    /// The group takes these partitions away. They are this consumer's until it asks for the next event, so this is
-    /// the moment to commit what is done. With `enable.auto.commit` that happens by itself.
+    /// The group takes these partitions away. They are this consumer's until it asks for the next event, so
+    /// this is the moment to commit what is done. With `enable.auto.commit` that happens by itself.
     Revoked(Vec<TopicPartition>),
     /// These partitions were given to others already, after this consumer was silent for too long.
     Lost(Vec<TopicPartition>),
@@ -145,7 +146,8 @@ struct State {
 }
 
 impl State {
-    /// Takes away what the group gave. False if the application has gone over to an assignment of its own meanwhile.
+    /// Takes away what the group gave. False if the application has gone over to an assignment of its own
+    /// meanwhile.
     fn remove_group_partitions(&mut self, partitions: &[TopicPartition]) -> bool {
         let is_subscribed = !self.topics.is_empty();
         if is_subscribed {
@@ -228,8 +230,8 @@ impl Consumer {
         Ok(Self { shared, driver: Some(driver) })
     }
 
-    /// Reads these topics as a member of the group: the group says which of their partitions. Takes the place of an
-    /// earlier subscription or assignment. No topics at all are the same as [`Consumer::unsubscribe`].
+    /// Reads these topics as a member of the group: the group says which of their partitions. Takes the place
+    /// of an earlier subscription or assignment. No topics at all are the same as [`Consumer::unsubscribe`].
     pub fn subscribe<S: AsRef<str>>(&self, topics: impl IntoIterator<Item = S>) -> Result<(), ConsumeError> {
         if self.shared.config.group_id.is_none() {
             return Err(ConsumeError::NoGroup);
@@ -259,8 +261,8 @@ impl Consumer {
         self.shared.wake.notify_one();
     }
 
-    /// Reads exactly these partitions, whatever a group may think of it. Takes the place of an earlier assignment or
-    /// subscription; partitions named again begin again.
+    /// Reads exactly these partitions, whatever a group may think of it. Takes the place of an earlier
+    /// assignment or subscription; partitions named again begin again.
     pub fn assign(
         &self,
         partitions: impl IntoIterator<Item = (TopicPartition, StartAt)>,
@@ -397,7 +399,8 @@ impl Consumer {
     }
 
     /// The consumer's group and its place in it, for
-    /// [`Producer::send_offsets_to_transaction`](crate::Producer::send_offsets_to_transaction). `None` without a group.
+    /// [`Producer::send_offsets_to_transaction`](crate::Producer::send_offsets_to_transaction). `None`
+    /// without a group.
     ///
     /// A consumer that has lost its partitions returns a place that coordinators refuse, until
     /// [`Consumer::next`] has reported the loss: another member may have processed the same records.

@@ -1,14 +1,15 @@
-//! What is assigned, how far it is read, and what has been fetched ahead: sans-IO.
+//! The assigned partitions, their positions and their prefetched records: sans-IO.
 //!
-//! A partition passes through up to three steps before it is fetched: its committed offset is looked up, if it is to
-//! start there; the offset of a point in time is looked up, if there is none; then it has an offset to fetch from.
+//! A partition passes through up to three steps before it is fetched: its committed offset is looked up, if
+//! it is to start there; the offset of a point in time is looked up, if there is none; then it has an offset
+//! to fetch from.
 //!
 //! Invariants:
-//! - `position` is the offset of the record to be delivered next, `fetch_offset` that of the batch to be fetched next;
-//!   `position` ≤ `fetch_offset`, and what lies between is in the buffer.
+//! - `position` is the offset of the record to be delivered next, `fetch_offset` that of the batch to be
+//!   fetched next; `position` ≤ `fetch_offset`, and what lies between is in the buffer.
 //! - What befalls a partition waits in the buffer behind the records that were fetched before it.
-//! - `fetched_epoch` is the epoch of the leader that wrote what is before `fetch_offset`, `leader_epoch` that of what is before
-//!   `position`.
+//! - `fetched_epoch` is the epoch of the leader that wrote what is before `fetch_offset`, `leader_epoch` that
+//!   of what is before `position`.
 //! - An answer is taken only by the state that asked for it: every seek makes a new `version`.
 //! - `buffered_bytes` of all partitions together is what the buffer holds.
 
@@ -34,7 +35,8 @@ pub enum StartAt {
     Earliest,
     /// Behind the newest record.
     Latest,
-    /// At the first record not older than this, in milliseconds since 1970; behind the newest if there is none.
+    /// At the first record not older than this, in milliseconds since 1970; behind the newest if there is
+    /// none.
     Timestamp(i64),
     /// At this offset.
     Offset(i64),
@@ -95,7 +97,8 @@ pub(super) struct Fetchable {
     pub(super) partition: TopicPartition,
     pub(super) version: u64,
     pub(super) offset: i64,
-    /// The epoch of the leader that wrote what is before the offset; −1 when nobody has said. A leader of an earlier one may not have it.
+    /// The epoch of the leader that wrote what is before the offset; −1 when nobody has said. A leader of an
+    /// earlier one may not have it.
     pub(super) fetched_epoch: i32,
 }
 
@@ -103,8 +106,8 @@ pub(super) struct Fetchable {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Fetchables {
     pub(super) ready: Vec<Fetchable>,
-    /// Partitions that have enough in the buffer. Their brokers are not asked for the others meanwhile: a long poll
-    /// for those would hold up the next fetch of these.
+    /// Partitions that have enough in the buffer. Their brokers are not asked for the others meanwhile: a
+    /// long poll for those would hold up the next fetch of these.
     pub(super) full: Vec<TopicPartition>,
 }
 
@@ -284,8 +287,8 @@ impl Positions {
             .collect()
     }
 
-    /// The answer to a look-up of committed offsets. Returns the partitions that have none and no policy to fall
-    /// back to; they wait for a seek.
+    /// The answer to a look-up of committed offsets. Returns the partitions that have none and no policy to
+    /// fall back to; they wait for a seek.
     pub(super) fn committed(
         &mut self,
         asked: &[(TopicPartition, u64)],
@@ -374,7 +377,8 @@ impl Positions {
         of_topic.for_each(|(_, state)| (state.leader_epoch, state.fetched_epoch) = (-1, -1));
     }
 
-    /// A fetch of this partition is about to go out. False if it moved on in the meantime: then nobody would take the answer.
+    /// A fetch of this partition is about to go out. False if it moved on in the meantime: then nobody would
+    /// take the answer.
     pub(super) fn fetching(&mut self, partition: &TopicPartition, version: u64) -> bool {
         let state = self.states.get_mut(partition).filter(|state| state.version == version);
         state.map(|state| state.is_asking = true).is_some()
@@ -412,14 +416,14 @@ impl Positions {
         }
     }
 
-    /// A partition cannot be fetched any further: once what has been fetched is delivered, `error` is, and the
-    /// partition waits for a seek.
+    /// A partition cannot be fetched any further: once what has been fetched is delivered, `error` is, and
+    /// the partition waits for a seek.
     pub(super) fn failed(&mut self, partition: &TopicPartition, version: u64, error: ConsumeError) {
         self.end_with(partition, version, Content::Failed(error));
     }
 
-    /// The broker has no such offset: once what has been fetched is delivered, start over as `auto.offset.reset` says.
-    /// If it says nothing, that is an error.
+    /// The broker has no such offset: once what has been fetched is delivered, start over as
+    /// `auto.offset.reset` says. If it says nothing, that is an error.
     pub(super) fn out_of_range(&mut self, partition: &TopicPartition, version: u64, now_ms: i64) {
         let error = || Content::Failed(ConsumeError::NoOffset { partition: partition.clone() });
         let content = reset_spec(self.limits.reset, now_ms).map_or_else(error, Content::Restart);

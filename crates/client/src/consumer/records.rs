@@ -1,4 +1,4 @@
-//! What a consumer gets: one record batch at a time, with its records as views.
+//! Consumed records: one record batch at a time, with its records as views.
 
 use std::borrow::Cow;
 use std::fmt;

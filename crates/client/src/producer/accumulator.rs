@@ -1,16 +1,18 @@
 //! Records waiting to be sent, and every decision about them: sans-IO.
 //!
 //! `append` puts a record into its partition's open batch. `drain` hands out, for each node that can take a
-//! request, at most one batch of each partition it leads. `settle` takes a batch back with what the broker said and
-//! decides: done, once more, or given up.
+//! request, at most one batch of each partition it leads. `settle` takes a batch back with what the broker
+//! said and decides: done, once more, or given up.
 //!
 //! Invariants:
-//! - A partition's batches are handed out in the order of their ordinals; a batch to be retried goes in front again.
+//! - A partition's batches are handed out in the order of their ordinals; a batch to be retried goes in front
+//!   again.
 //! - With idempotence a retry is handed out only while nothing else of its partition is in flight.
 //! - A batch that was handed out keeps its sequence until the broker has said that it is not in the log.
-//! - A batch that a topic does not take for its size goes on as two, with the same numbers, until one record is left.
-//! - `buffered_bytes` is the sum over all batches that are not settled, and never above `buffer.memory` but for a
-//!   single batch.
+//! - A batch that a topic does not take for its size goes on as two, with the same numbers, until one record
+//!   is left.
+//! - `buffered_bytes` is the sum over all batches that are not settled, and never above `buffer.memory` but
+//!   for a single batch.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
@@ -315,8 +317,8 @@ impl Accumulator {
         self.incomplete.keys().next().is_none_or(|first| *first >= mark)
     }
 
-    /// Hands out what is due at `now_ms`. `leader_of` names a partition's leader, `can_take` says whether a node
-    /// may be given another request.
+    /// Hands out what is due at `now_ms`. `leader_of` names a partition's leader, `can_take` says whether a
+    /// node may be given another request.
     pub(crate) fn drain(
         &mut self,
         now_ms: i64,
@@ -359,7 +361,8 @@ impl Accumulator {
         }
     }
 
-    /// When the queue's first batch may go, as far as time is concerned; `None` while something else must happen.
+    /// When the queue's first batch may go, as far as time is concerned; `None` while something else must
+    /// happen.
     fn due_ms(&mut self, index: usize) -> Option<i64> {
         let hurry = self.waiting_for_room;
         let (limits, flush_below) = (self.limits, self.flush_below);
@@ -528,7 +531,8 @@ impl Accumulator {
         Settled::GivenUp
     }
 
-    /// Whether the broker's answer to a numbered batch says that it never took it, so that it may have another number.
+    /// Whether the broker's answer to a numbered batch says that it never took it, so that it may have
+    /// another number.
     fn is_not_in_log(&self, batch: &Batch, code: ErrorCode) -> bool {
         if self.phase.is_some() {
             // Its epochs are the coordinator's: nobody else raises them.
@@ -640,7 +644,8 @@ impl Accumulator {
     }
 }
 
-/// Length, attributes, timestamp delta, offset delta, key length, value length and header count at their longest.
+/// Length, attributes, timestamp delta, offset delta, key length, value length and header count at their
+/// longest.
 const RECORD_OVERHEAD_MAX: usize = 5 + 1 + 10 + 5 + 5 + 5 + 5;
 
 fn earliest(current: Option<i64>, candidate_ms: i64) -> Option<i64> {

@@ -94,8 +94,8 @@ impl Batch {
         (self.ordinal, self.part)
     }
 
-    /// Parts the records of a sealed batch in two batches that stand where it stood, unnumbered. `None` where it has one record, which
-    /// nothing makes smaller.
+    /// Parts the records of a sealed batch in two batches that stand where it stood, unnumbered. `None` where
+    /// it has one record, which nothing makes smaller.
     pub(crate) fn split(&self) -> Option<[Self; 2]> {
         let at = u32::try_from(self.count / 2).ok().filter(|at| *at > 0)?;
         let Content::Sealed { bytes, .. } = &self.content else { return None };
@@ -125,8 +125,8 @@ impl Batch {
         }
     }
 
-    /// Turns the records into a batch's bytes with its sequence in them; a batch that was numbered anew since is
-    /// stamped again. Costs a compression, so it is not done under the accumulator's lock.
+    /// Turns the records into a batch's bytes with its sequence in them; a batch that was numbered anew since
+    /// is stamped again. Costs a compression, so it is not done under the accumulator's lock.
     pub(crate) fn seal(&mut self, codec: Codec, is_transactional: bool) {
         let sequence = self.sequence;
         let content =

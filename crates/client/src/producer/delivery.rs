@@ -1,4 +1,4 @@
-//! What became of a record: one shared state for all records of a batch, one cheap future for each of them.
+//! The outcome of a send: one shared state for all records of a batch, one cheap future for each of them.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -34,8 +34,8 @@ pub enum DeliveryError {
         /// What the broker says about it.
         message: Option<String>,
     },
-    /// No acknowledgement came within `delivery.timeout.ms`, or all retries are used up. The record may be in the
-    /// log all the same.
+    /// No acknowledgement came within `delivery.timeout.ms`, or all retries are used up. The record may be in
+    /// the log all the same.
     #[error("{topic}-{partition}: not acknowledged within {after_ms} ms, last answer: {last}")]
     TimedOut {
         /// The topic.

@@ -1,6 +1,7 @@
-//! The producer: `send` puts a record into a batch, a task sends the batches, a future tells what became of it.
+//! The producer: `send` puts a record into a batch, a task sends the batches, a future tells what became of
+//! it.
 //!
-//! What decides (accumulator, sequences, partitioner) is sans-IO; [`sender`] is the only part that talks.
+//! The logic (accumulator, sequences, partitioner) is sans-IO; only [`sender`] uses the network.
 
 mod accumulator;
 mod batch;
@@ -161,8 +162,8 @@ struct Shared {
 
 /// A producer. Sends from any number of tasks; records of one partition keep the order of `send`.
 ///
-/// Dropping it lets go of what was accepted in the background, as long as the runtime lives; [`Producer::close`]
-/// waits for that.
+/// Dropping it lets go of what was accepted in the background, as long as the runtime lives;
+/// [`Producer::close`] waits for that.
 pub struct Producer {
     shared: Arc<Shared>,
     sender: Option<JoinHandle<()>>,
@@ -191,8 +192,8 @@ impl Producer {
         Ok(Self { shared, sender: Some(sender) })
     }
 
-    /// Accepts a record. Waits for the topic's metadata when it is new, and for room when `buffer.memory` is used up.
-    /// The future it returns tells what became of the record and need not be waited for.
+    /// Accepts a record. Waits for the topic's metadata when it is new, and for room when `buffer.memory` is
+    /// used up. The future it returns tells what became of the record and need not be waited for.
     pub async fn send(&self, record: ProducerRecord<'_>) -> Result<Delivery, SendError> {
         // Without this a loop of sends on a single-threaded runtime would never let the sender run.
         tokio::task::consume_budget().await;

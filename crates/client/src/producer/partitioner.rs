@@ -1,8 +1,8 @@
 //! Which partition a record goes to.
 //!
-//! A key's partition is the Java client's, bit for bit, so that all clients of a topic agree. Records without a
-//! key stay on one partition until a batch's worth of bytes went there and then move to another (KIP-794): large
-//! batches, evenly spread.
+//! A key's partition is the Java client's, bit for bit, so that all clients of a topic agree. Records without
+//! a key stay on one partition until a batch's worth of bytes went there and then move to another (KIP-794):
+//! large batches, evenly spread.
 
 /// The 32-bit murmur2 hash as the Java client computes it.
 pub fn murmur2(data: &[u8]) -> i32 {

@@ -1,4 +1,4 @@
-//! Where a transactional producer is between its transactions: sans-IO.
+//! The states of a transactional producer: sans-IO.
 
 /// What may be done next.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,5 +1,5 @@
-//! The task that sends batches: it drains the accumulator whenever something changes, keeps the connections to
-//! the leaders, and hands every answer back to the accumulator.
+//! The task that sends batches: it drains the accumulator whenever something changes, keeps the connections
+//! to the leaders, and hands every answer back to the accumulator.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -138,7 +138,8 @@ impl Sender {
     async fn wait(&mut self, wake_at: Option<i64>, now: i64) {
         let pause_ms = wake_at.map_or(u64::from(u32::MAX), |at| (at - now).max(0) as u64);
         let shared = Arc::clone(&self.shared);
-        // In this order, and not in a random one: what has happened is handled first, and runs can be repeated.
+        // In this order, and not in a random one: what has happened is handled first, and runs can be
+        // repeated.
         tokio::select! {
             biased;
             Some(event) = self.events.join_next(), if !self.events.is_empty() => {

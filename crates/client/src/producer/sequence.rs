@@ -1,9 +1,10 @@
 //! Sequence numbers of an idempotent producer on one partition: sans-IO.
 //!
-//! The broker takes batches of a producer only in the order of their sequence numbers, and knows the last five
-//! again. So a batch keeps its number through all retries, and the numbers of a partition may have no hole.
-//! A batch that is given up leaves one; then the partition starts over at 0 under the next epoch, once it is known
-//! of every numbered batch whether it is in the log: one that is, under another number, would be there twice.
+//! The broker takes batches of a producer only in the order of their sequence numbers, and knows the last
+//! five again. So a batch keeps its number through all retries, and the numbers of a partition may have no
+//! hole. A batch that is given up leaves one; then the partition starts over at 0 under the next epoch, once
+//! it is known of every numbered batch whether it is in the log: one that is, under another number, would be
+//! there twice.
 //!
 //! Invariants:
 //! - `outstanding` holds the first numbers of all batches numbered but not yet acknowledged, in order.

@@ -1,7 +1,8 @@
 //! Transactions: records to any partitions and a group's offsets that count together or not at all.
 //!
-//! Clusters with `transaction.version` 2 add partitions by themselves and give the producer a new epoch with each
-//! transaction (KIP-890). With others the producer announces each partition, and asks for a new epoch after an abort.
+//! Clusters with `transaction.version` 2 add partitions by themselves and give the producer a new epoch with
+//! each transaction (KIP-890). With others the producer announces each partition, and asks for a new epoch
+//! after an abort.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -39,8 +40,8 @@ const INIT_PRODUCER_ID_GOES_ON_SINCE: i16 = 3;
 /// Why a call about a transaction failed, and what can be done about it.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum TransactionError {
-    /// Another producer with the same `transactional.id` has taken over, or the transaction took too long for a cluster
-    /// that lets nobody go on after that. This producer can only be closed.
+    /// Another producer with the same `transactional.id` has taken over, or the transaction took too long for
+    /// a cluster that lets nobody go on after that. This producer can only be closed.
     #[error("this producer is fenced: its transactional id has a newer producer")]
     Fenced,
     /// The transaction cannot be committed. Abort it; its work can be done again in a new one.
@@ -145,8 +146,8 @@ impl From<CallError> for TransactionError {
 }
 
 impl Producer {
-    /// Takes the `transactional.id` over: whoever had it is fenced, and its open transaction is aborted. To be called
-    /// once, before the first transaction.
+    /// Takes the `transactional.id` over: whoever had it is fenced, and its open transaction is aborted. To
+    /// be called once, before the first transaction.
     pub async fn init_transactions(&self) -> Result<(), TransactionError> {
         let transactions = self.shared.transactions()?;
         let _turn = transactions.turn.lock().await;
@@ -166,9 +167,9 @@ impl Producer {
         )
     }
 
-    /// Commits a group's offsets as part of the transaction: each is that of the record to be read next. `group` is what
-    /// [`Consumer::group_metadata`](crate::Consumer::group_metadata) says, so that a consumer that has lost its partitions
-    /// commits nothing.
+    /// Commits a group's offsets as part of the transaction: each is that of the record to be read next.
+    /// `group` is what [`Consumer::group_metadata`](crate::Consumer::group_metadata) says, so that a consumer
+    /// that has lost its partitions commits nothing.
     pub async fn send_offsets_to_transaction(
         &self,
         offsets: &BTreeMap<TopicPartition, GroupOffset>,
@@ -185,8 +186,8 @@ impl Producer {
         sent.inspect_err(|error| self.shared.accumulator.lock().fail_transaction(&error.to_string()))
     }
 
-    /// Waits for all records and commits the transaction. After [`TransactionError::Request`] it is open whether the
-    /// transaction is committed: call it again.
+    /// Waits for all records and commits the transaction. After [`TransactionError::Request`] it is open
+    /// whether the transaction is committed: call it again.
     pub async fn commit_transaction(&self) -> Result<(), TransactionError> {
         let transactions = self.shared.transactions()?;
         let _turn = transactions.turn.lock().await;
@@ -217,8 +218,8 @@ impl Producer {
         Err(TransactionError::MustAbort { reason })
     }
 
-    /// Aborts the transaction. Records that were not sent yet never are; readers of committed records see none of the
-    /// others.
+    /// Aborts the transaction. Records that were not sent yet never are; readers of committed records see
+    /// none of the others.
     pub async fn abort_transaction(&self) -> Result<(), TransactionError> {
         let transactions = self.shared.transactions()?;
         let _turn = transactions.turn.lock().await;
@@ -302,7 +303,8 @@ impl Shared {
 
 /// The calls.
 impl Shared {
-    /// Calls the coordinator of the transactional id, looking it up again as long as answers say that it is worth it.
+    /// Calls the coordinator of the transactional id, looking it up again as long as answers say that it is
+    /// worth it.
     async fn ask<R: Request>(
         &self,
         request: &R,

@@ -177,7 +177,8 @@ async fn a_moved_leader_is_followed() {
     assert_eq!(offsets(&mut consumer, 2).await, [0, 1]);
 }
 
-/// Somebody read from a leader of epoch 3, and committed that: the one of epoch 2 may have less, and is not asked.
+/// Somebody read from a leader of epoch 3, and committed that: the one of epoch 2 may have less, and is not
+/// asked.
 #[tokio::test]
 async fn a_leader_older_than_what_was_read_is_not_asked() {
     let log = Log::new();
@@ -199,7 +200,8 @@ async fn a_leader_older_than_what_was_read_is_not_asked() {
     assert!(cluster.received(ApiKey::Fetch).iter().all(|request| request.broker == 2));
 }
 
-/// The leader of epoch 5 had records that the next one never got (KIP-320): a fetch behind them names their epoch, and goes back.
+/// The leader of epoch 5 had records that the next one never got (KIP-320): a fetch behind them names their
+/// epoch, and goes back.
 #[tokio::test]
 async fn a_log_that_was_cut_is_read_again_from_there() {
     let is_cut = Arc::new(AtomicBool::new(false));

@@ -1,7 +1,7 @@
 //! A broker that answers as the test says, over a real socket.
 //!
-//! A test gives a closure that sees every request first; what it does not answer is answered as a healthy broker
-//! with one topic would. Requests are noted, so that tests can look at what was sent.
+//! A test gives a closure that sees every request first; what it does not answer is answered as a healthy
+//! broker with one topic would. Requests are noted, so that tests can look at what was sent.
 
 use std::sync::{Arc, Mutex};
 

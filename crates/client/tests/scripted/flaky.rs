@@ -1,7 +1,8 @@
-//! Idempotence under failures: a broker that keeps Kafka's rules for sequence numbers but fails as a seed says.
+//! Idempotence under failures: a broker that keeps Kafka's rules for sequence numbers but fails as a seed
+//! says.
 //!
-//! Whatever happens to requests and answers, every record must be in the log exactly once and in the order in which
-//! it was sent, and every acknowledgement must name the offset where the record really is.
+//! Whatever happens to requests and answers, every record must be in the log exactly once and in the order in
+//! which it was sent, and every acknowledgement must name the offset where the record really is.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};

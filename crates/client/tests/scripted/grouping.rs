@@ -164,8 +164,8 @@ async fn commits_carry_the_members_name_and_generation() {
     assert_eq!(request.topics[0].partitions[0].committed_offset, 50);
 }
 
-/// The member loses its place while its commit is tried again; then the partition may be another's, also in a generation of the
-/// same number, which a coordinator that was restarted gives out.
+/// The member loses its place while its commit is tried again; then the partition may be another's, also in a
+/// generation of the same number, which a coordinator that was restarted gives out.
 #[tokio::test]
 async fn a_commit_is_not_tried_again_once_the_partitions_are_lost() {
     let coordinator = Coordinator { rebalances: Mutex::new(1) };

@@ -1,4 +1,4 @@
-//! Who a node is, the controller quorum, and the metadata log.
+//! A node's identity, the controller quorum, and the metadata log.
 
 use crate::setting::settings;
 

@@ -1,4 +1,4 @@
-//! What Klamm adds to Kafka's settings.
+//! Klamm's own settings, which Kafka does not have.
 
 use crate::setting::settings;
 

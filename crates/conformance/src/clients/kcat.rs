@@ -71,7 +71,8 @@ fn codecs(stage: &Stage<'_>) -> Verdict {
     Ok(())
 }
 
-/// Null values, null keys and empty ones are four different things; `-Z` shows both as NULL, their sizes tell them apart.
+/// Null values, null keys and empty ones are four different things; `-Z` shows both as NULL, their sizes tell
+/// them apart.
 fn nulls(stage: &Stage<'_>) -> Verdict {
     let topic = stage.own("nulls");
     kcat(stage, &format!("-P -t {topic} -K :"), "key:\n:value\n")?;

@@ -70,8 +70,8 @@ fn executables(stage: &Stage<'_>, of: &Crate) -> Verdict<Vec<String>> {
     Ok(text.lines().map(str::to_owned).collect())
 }
 
-/// All tests of all executables, one at a time: some count what happens in a second. A test that fails is made once more by itself,
-/// since that second may be a busy one.
+/// All tests of all executables, one at a time: some count what happens in a second. A test that fails is
+/// made once more by itself, since that second may be a busy one.
 fn run_all(
     stage: &Stage<'_>,
     executables: &[String],

@@ -1,4 +1,5 @@
-//! SIGKILL under load: a process that dies loses nothing that it acknowledged, since the page cache survives it.
+//! SIGKILL under load: a process that dies loses nothing that it acknowledged, since the page cache survives
+//! it.
 
 use super::numbered::{Numbered, Producer};
 use crate::check::{Check, Fault, Needs, Verdict};

@@ -117,8 +117,8 @@ impl Plan<'_> {
     }
 }
 
-/// Where ports are looked for: below those that systems give to outgoing connections, one of which could take a node's port while the node
-/// is down.
+/// Where ports are looked for: below those that systems give to outgoing connections, one of which could take
+/// a node's port while the node is down.
 const PORTS: Range<u16> = 20_000..32_000;
 
 /// Ports of the loopback interface that nothing listens on, and that no other node of this process has.

@@ -1,4 +1,5 @@
-//! Nodes that a run starts itself: Klamm, or Apache Kafka for comparison. Both take the same `server.properties`.
+//! Nodes that a run starts itself: Klamm, or Apache Kafka for comparison. Both take the same
+//! `server.properties`.
 
 use std::fs::{self, File};
 use std::io;

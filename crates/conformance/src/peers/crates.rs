@@ -1,4 +1,5 @@
-//! Crates with the tests that their authors wrote, from Rust's registry: copied to where they can be built, and built once.
+//! Crates with the tests that their authors wrote, from Rust's registry: copied to where they can be built,
+//! and built once.
 
 use std::fs;
 use std::io;

@@ -1,7 +1,7 @@
 //! Foreign software: fetched from its own registry on first use, into a folder that outlives the run.
 //!
-//! Nothing of it is part of this repository. What cannot be had on this machine makes the checks that need it skip,
-//! with the reason.
+//! Nothing of it is part of this repository. What cannot be had on this machine makes the checks that need it
+//! skip, with the reason.
 
 use std::cell::{OnceCell, RefCell};
 use std::path::{Path, PathBuf};

@@ -71,7 +71,8 @@ impl Scorecard {
         }
     }
 
-    /// The same with what earlier runs wrote as JSON of the checks that are not in this one; the first that has a check counts.
+    /// The same with what earlier runs wrote as JSON of the checks that are not in this one; the first that
+    /// has a check counts.
     pub(crate) fn with_rest_from(mut self, all: &[Check], earlier: &[Value]) -> Self {
         let mut rows = Vec::new();
         for check in all {

@@ -181,7 +181,8 @@ impl Setting {
         Self { recommended: values.into_iter().map(Into::into).collect(), ..self }
     }
 
-    /// The same with a check, which says what is wrong with a value. It sees only values that are of the setting's kind.
+    /// The same with a check, which says what is wrong with a value. It sees only values that are of the
+    /// setting's kind.
     #[must_use]
     pub fn check(self, check: impl Fn(&str) -> Result<(), String> + Send + Sync + 'static) -> Self {
         self.check_any(move |value| value.map_or(Ok(()), &check))
@@ -297,7 +298,8 @@ impl ConfigDef {
 }
 
 impl Setting {
-    /// The given text or the default in its plain form: numbers without blanks, lists without blanks around items.
+    /// The given text or the default in its plain form: numbers without blanks, lists without blanks around
+    /// items.
     pub(crate) fn read(&self, given: Option<&str>) -> Result<Option<String>, String> {
         match given.or(self.default_text()) {
             Some(text) => parse::normal(self.kind, text).map(Some).map_err(|problem| {

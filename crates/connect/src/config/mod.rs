@@ -24,7 +24,8 @@ pub struct Config {
 }
 
 impl Config {
-    /// Settings for a plug-in that accepts `definition`. Fails with the first setting that is missing or wrong.
+    /// Settings for a plug-in that accepts `definition`. Fails with the first setting that is missing or
+    /// wrong.
     pub fn new(definition: ConfigDef, settings: Settings) -> Result<Self, Error> {
         definition.check(&settings)?;
         Ok(Self { definition: Arc::new(definition), settings: Arc::new(settings) })
@@ -32,7 +33,8 @@ impl Config {
 
     /// A setting's value, or its default. `Option` stands for settings that may be missing.
     ///
-    /// Settings that are not defined can be read too: a task is given what its connector's `task_configs` wrote.
+    /// Settings that are not defined can be read too: a task is given what its connector's `task_configs`
+    /// wrote.
     ///
     /// ```
     /// use klamm_connect::config::{Config, ConfigDef, Setting};

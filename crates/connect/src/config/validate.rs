@@ -26,8 +26,8 @@ pub struct Report {
 impl Report {
     /// Adds a problem to a setting, which may be one that is not defined.
     ///
-    /// A connector's own `validate` uses it for what no single setting can say: two that exclude each other, a server that
-    /// cannot be reached.
+    /// A connector's own `validate` uses it for what no single setting can say: two that exclude each other,
+    /// a server that cannot be reached.
     pub fn error(&mut self, name: &str, message: impl Into<String>) {
         let index = self.values.iter().position(|value| value.name == name).unwrap_or_else(|| {
             self.values.push(ConfigValue { name: name.to_owned(), ..ConfigValue::default() });

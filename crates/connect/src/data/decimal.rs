@@ -22,7 +22,8 @@ pub struct Decimal {
     scale: i32,
 }
 
-/// Digits that a text may have, its exponent written out. Beyond that it is an attack on memory, not a number.
+/// Digits that a text may have, its exponent written out. Beyond that it is an attack on memory, not a
+/// number.
 const DIGITS_MAX: i64 = 100_000;
 
 impl Decimal {

@@ -108,7 +108,8 @@ fn separated<T>(
     Ok(())
 }
 
-/// Java prints an array's identity, which says nothing; a number made of its content at least tells two apart.
+/// Java prints an array's identity, which says nothing; a number made of its content at least tells two
+/// apart.
 fn identity(bytes: &[u8]) -> u32 {
     bytes.iter().fold(1, |hash: u32, byte| hash.wrapping_mul(31).wrapping_add(u32::from(*byte)))
 }
@@ -134,7 +135,8 @@ fn special_text(value: f64) -> String {
     .to_owned()
 }
 
-/// From the shortest digits as in `-1.25e-7`. Java writes numbers from a thousandth to ten million without an exponent.
+/// From the shortest digits as in `-1.25e-7`. Java writes numbers from a thousandth to ten million without an
+/// exponent.
 fn number_text(scientific: &str) -> String {
     let (sign, scientific) = scientific.strip_prefix('-').map_or(("", scientific), |rest| ("-", rest));
     let (mantissa, exponent) = scientific.split_once('e').unwrap_or((scientific, "0"));

@@ -1,6 +1,7 @@
 //! Values as the text of headers, and the guess at a type when such text is read.
 //!
-//! The guesses are Kafka's, the lossy ones too: `04:05:06Z` is the number 4, because only its first token counts.
+//! The guesses are Kafka's, the lossy ones too: `04:05:06Z` is the number 4, because only its first token
+//! counts.
 
 use std::sync::LazyLock;
 
@@ -56,7 +57,8 @@ pub(crate) fn parse(text: &str) -> SchemaAndValue {
     Tokens(text).value(0).unwrap_or_else(|| text.into())
 }
 
-/// The unread text. A token is a punctuation mark without a backslash before it, or the text between two of them.
+/// The unread text. A token is a punctuation mark without a backslash before it, or the text between two of
+/// them.
 #[derive(Clone, Copy)]
 struct Tokens<'t>(&'t str);
 

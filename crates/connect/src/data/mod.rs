@@ -1,8 +1,8 @@
 //! Connect's data model: what connectors, converters and transforms hand to each other.
 //!
-//! A [`Value`] carries its data, a [`Schema`] says what the data means. Records without schemas have only values.
-//! Logical types ([`Schema::timestamp`] and others) are schemas with well-known names over a primitive type, and their
-//! values are of the variant with that name.
+//! A [`Value`] carries its data, a [`Schema`] says what the data means. Records without schemas have only
+//! values. Logical types ([`Schema::timestamp`] and others) are schemas with well-known names over a
+//! primitive type, and their values are of the variant with that name.
 
 pub mod json;
 

@@ -5,7 +5,8 @@ use num_bigint::Sign;
 use super::{DATE, DAY_MS, Decimal, TIME, Type, Value};
 use crate::Error;
 
-/// Converts a number: integers wrap, and floats are clamped to 32 or 64 bits first. `None` unless both are numeric.
+/// Converts a number: integers wrap, and floats are clamped to 32 or 64 bits first. `None` unless both are
+/// numeric.
 pub(crate) fn convert(value: &Value, target: Type) -> Option<Value> {
     let whole = || match value {
         Value::Decimal(number) => Some(low_bits(number)),

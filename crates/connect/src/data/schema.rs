@@ -270,7 +270,8 @@ impl Schema {
         Self::new(Type::Map).changed(|definition| definition.keys = Some(keys))
     }
 
-    /// Returns a required schema of this type with only the name, version, description and parameters of `self`.
+    /// Returns a required schema of this type with only the name, version, description and parameters of
+    /// `self`.
     pub(crate) fn described_as(&self, kind: Type) -> Self {
         Self::new(kind).changed(|definition| {
             definition.name.clone_from(&self.0.name);
@@ -280,7 +281,8 @@ impl Schema {
         })
     }
 
-    /// Whether a struct belongs to this schema. The default is older than the schema that holds it, so its own differs.
+    /// Whether a struct belongs to this schema. The default is older than the schema that holds it, so its
+    /// own differs.
     pub(crate) fn describes(&self, value: &super::Struct) -> bool {
         value.schema() == self || self.default_value().and_then(Value::as_struct) == Some(value)
     }

@@ -136,7 +136,8 @@ impl<T: Into<Self>> From<Option<T>> for Value {
     }
 }
 
-/// Pairs of keys and values, in the order in which they were put in. Two maps are equal if they hold the same pairs.
+/// Pairs of keys and values, in the order in which they were put in. Two maps are equal if they hold the same
+/// pairs.
 ///
 /// ```
 /// use klamm_connect::data::Map;

@@ -1,7 +1,7 @@
 //! Splits a growing text into lines and counts positions as Kafka does, in UTF-16 units.
 //!
-//! Kafka resumes by skipping that many bytes, which repeats text beyond ASCII. Here the same units are skipped that
-//! were counted, at the price of reading the file from its start.
+//! Kafka resumes by skipping that many bytes, which repeats text beyond ASCII. Here the same units are
+//! skipped that were counted, at the price of reading the file from its start.
 
 use std::io::{self, Read};
 
@@ -23,7 +23,8 @@ impl<R: Read> Lines<R> {
         Self { input, chunk: vec![0; CHUNK_BYTES], pending: Vec::new(), position: 0, start }
     }
 
-    /// Reads once and returns the finished lines, each with the position after it. `None` if there are no new bytes.
+    /// Reads once and returns the finished lines, each with the position after it. `None` if there are no new
+    /// bytes.
     pub(super) fn read(&mut self) -> io::Result<Option<Vec<(String, i64)>>> {
         if self.pending.len() > LINE_BYTES_MAX {
             return Err(io::Error::other(format!(

@@ -1,4 +1,5 @@
-//! Kafka's FileStream connectors: the lines of one file or of standard input, and values as lines of one file.
+//! Kafka's FileStream connectors: the lines of one file or of standard input, and values as lines of one
+//! file.
 
 mod lines;
 mod sink;

@@ -1,9 +1,10 @@
 //! The leader's incremental cooperative assignment (KIP-415), without a clock or I/O.
 //!
-//! - A job is assigned only while no member has it. Moving one takes two rounds: its owner stops it and joins again.
+//! - A job is assigned only while no member has it. Moving one takes two rounds: its owner stops it and joins
+//!   again.
 //! - Connectors and tasks are balanced separately, until the members' counts differ by at most one.
-//! - The jobs of a lost worker wait for `scheduled.rebalance.max.delay.ms`, so that a restart moves nothing. Unlike in
-//!   Kafka, the wait ends as soon as a worker arrives to take them.
+//! - The jobs of a lost worker wait for `scheduled.rebalance.max.delay.ms`, so that a restart moves nothing.
+//!   Unlike in Kafka, the wait ends as soon as a worker arrives to take them.
 
 use std::collections::{BTreeMap, BTreeSet};
 

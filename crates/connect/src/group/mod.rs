@@ -1,7 +1,8 @@
 //! A distributed worker's membership in its group.
 //!
-//! The worker joins again when the coordinator says so, when the config topic gains or loses a job, when it has stopped
-//! revoked jobs, and when a delay is over. It stops all jobs when its session has expired, because others may run them.
+//! The worker joins again when the coordinator says so, when the config topic gains or loses a job, when it
+//! has stopped revoked jobs, and when a delay is over. It stops all jobs when its session has expired,
+//! because others may run them.
 
 mod assignor;
 mod protocol;

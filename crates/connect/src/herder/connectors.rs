@@ -16,7 +16,8 @@ impl Herder {
         found.ok_or_else(|| Refusal::new(404, format!("Connector {name} not found")))
     }
 
-    /// Returns the plug-in that stored settings name, and those settings resolved and with Connect's defaults.
+    /// Returns the plug-in that stored settings name, and those settings resolved and with Connect's
+    /// defaults.
     pub(crate) fn configure(&self, stored: &Settings) -> Result<(&Plugin, Config), Error> {
         let settings = self.settings.resolve(stored);
         let class = settings.get("connector.class").map_or("", |class| class.trim());

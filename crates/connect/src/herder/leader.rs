@@ -1,6 +1,7 @@
 //! The work of the leader alone: writing configs, fencing zombie tasks, and housekeeping.
 //!
-//! With exactly-once support the leader writes in transactions under one id, so a new leader fences the old one.
+//! With exactly-once support the leader writes in transactions under one id, so a new leader fences the old
+//! one.
 
 use ring::rand::{SecureRandom, SystemRandom};
 use tokio::sync::MutexGuard;
@@ -23,8 +24,8 @@ use crate::worker_settings::ExactlyOnce;
 #[derive(Default)]
 pub(super) struct Writer {
     producer: Option<OwnedProducer>,
-    /// The last rebalance in which the producer was used. After a failure only a later one proves that the worker still
-    /// leads, and may fence others.
+    /// The last rebalance in which the producer was used. After a failure only a later one proves that the
+    /// worker still leads, and may fence others.
     rebalance: u64,
 }
 
@@ -139,8 +140,8 @@ impl Lead<'_> {
         self.write(&[session_key_record(&SessionKey { bytes, created_ms: now_ms() })]).await
     }
 
-    /// A deleted job's worker deletes its status once it has ended. One that is still there in a second round had no
-    /// worker. Returns this round's orphans.
+    /// A deleted job's worker deletes its status once it has ended. One that is still there in a second round
+    /// had no worker. Returns this round's orphans.
     async fn delete_orphans(&self, earlier: &Jobs) -> Jobs {
         let statuses = &self.herder.statuses;
         let mut known: Jobs = statuses.state().jobs.keys().cloned().collect();

@@ -1,7 +1,8 @@
-//! The herder: a worker's view of its cluster, which the REST API, the group membership and the running jobs share.
+//! The herder: a worker's view of its cluster, which the REST API, the group membership and the running jobs
+//! share.
 //!
-//! Requests only write to the config topic. [`reconcile`] then makes the running jobs match that topic and the group's
-//! assignment. A standalone worker is the leader of a cluster of one and has all jobs.
+//! Requests only write to the config topic. [`reconcile`] then makes the running jobs match that topic and
+//! the group's assignment. A standalone worker is the leader of a cluster of one and has all jobs.
 
 mod connectors;
 mod leader;

@@ -1,6 +1,7 @@
 //! Makes the jobs that run here match the config topic and the assignment.
 //!
-//! A job's old run has ended, or was cancelled after `task.shutdown.graceful.timeout.ms`, before its next one starts.
+//! A job's old run has ended, or was cancelled after `task.shutdown.graceful.timeout.ms`, before its next one
+//! starts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -7,7 +7,8 @@ use crate::config::{Config, Settings};
 use crate::{Converter, Error, Predicate, Transform};
 
 impl Plugin {
-    /// Creates a converter for keys or for values. Fails if a setting is wrong or the plug-in is no converter.
+    /// Creates a converter for keys or for values. Fails if a setting is wrong or the plug-in is no
+    /// converter.
     pub fn new_converter(&self, mut settings: Settings, is_key: bool) -> Result<Arc<dyn Converter>, Error> {
         let PluginKind::Converter(new) = self.kind() else { return Err(self.is_no("converter")) };
         settings

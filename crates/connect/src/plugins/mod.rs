@@ -1,8 +1,8 @@
 //! The registry of plug-ins: connectors, converters, transforms and predicates by their class names.
 //!
-//! Configurations name plug-ins as Java classes do. Each one is found by its whole name, by the name after the last dot,
-//! and by that without `Connector` at its end, as in Kafka Connect; aliases stand for the names of products that it
-//! replaces.
+//! Configurations name plug-ins as Java classes do. Each one is found by its whole name, by the name after
+//! the last dot, and by that without `Connector` at its end, as in Kafka Connect; aliases stand for the names
+//! of products that it replaces.
 
 mod instances;
 mod roles;

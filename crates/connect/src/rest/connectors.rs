@@ -116,7 +116,8 @@ pub(super) async fn current(request: &Request) -> Result<ConnectorState, Refusal
     request.herder.connector(request.name())
 }
 
-/// Lets a client read what it has written through another worker. Without a broker, the last known state is served.
+/// Lets a client read what it has written through another worker. Without a broker, the last known state is
+/// served.
 async fn catch_up(herder: &Herder) {
     let _ = timeout(RETRY_PAUSE * 3, herder.configs.refresh()).await;
 }
@@ -158,7 +159,8 @@ async fn store(
     stored(herder, name, validation::without_nulls(&submitted), before).await
 }
 
-/// A distributed worker answers with the tasks from before the change, a standalone one waits for the new ones.
+/// A distributed worker answers with the tasks from before the change, a standalone one waits for the new
+/// ones.
 async fn stored(herder: &Herder, name: &str, settings: Settings, before: Option<ConnectorState>) -> Answer {
     let is_new = before.is_none();
     let mut shown = before.unwrap_or_default();

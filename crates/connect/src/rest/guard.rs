@@ -1,8 +1,11 @@
-//! Decides who may use the API. Connectors read files and may run programs, so a web page must not be able to drive it.
+//! Decides who may use the API. Connectors read files and may run programs, so a web page must not be able to
+//! drive it.
 //!
-//! - Browsers send `Origin` with every request that changes something. It has to be in `access.control.allow.origin`.
-//! - A page can point its own host name at this machine (DNS rebinding), and then read settings as its own origin. So on a
-//!   loopback listener, and for browsers on any listener, `Host` has to be an address or a name of this worker.
+//! - Browsers send `Origin` with every request that changes something. It has to be in
+//!   `access.control.allow.origin`.
+//! - A page can point its own host name at this machine (DNS rebinding), and then read settings as its own
+//!   origin. So on a loopback listener, and for browsers on any listener, `Host` has to be an address or a
+//!   name of this worker.
 //! - With `klamm.rest.credentials.file`, requests need HTTP Basic authentication.
 
 use std::net::IpAddr;

@@ -1,4 +1,5 @@
-//! HTTPS for the REST API. The `listeners.https.ssl.*` settings count if there are any, otherwise the worker's `ssl.*`.
+//! HTTPS for the REST API. The `listeners.https.ssl.*` settings count if there are any, otherwise the
+//! worker's `ssl.*`.
 
 use std::io;
 use std::net::SocketAddr;

@@ -1,4 +1,5 @@
-//! Routes for the state of connectors and tasks: status, pause, stop, restart, and the two that only workers call.
+//! Routes for the state of connectors and tasks: status, pause, stop, restart, and the two that only workers
+//! call.
 
 use serde_json::{Value, json};
 

@@ -1,6 +1,7 @@
 //! Kafka Connect's REST API.
 //!
-//! A request passes the [`guard`], is looked up in [`routes`], and is forwarded if only another worker can answer it.
+//! A request passes the [`guard`], is looked up in [`routes`], and is forwarded if only another worker can
+//! answer it.
 
 mod body;
 mod client;

@@ -1,6 +1,7 @@
 //! A sink's dead-letter queue.
 //!
-//! A dead letter that cannot be written fails the task, and its offset is not committed. Kafka only logs that and loses it.
+//! A dead letter that cannot be written fails the task, and its offset is not committed. Kafka only logs that
+//! and loses it.
 
 use klamm_client::{Delivery, Header, NewTopic};
 use tokio::sync::Mutex;

@@ -1,7 +1,8 @@
 //! Runs a sink task.
 //!
-//! An offset is committed only if `put` has accepted all records before it and `pre_commit` has returned it. While the task
-//! is paused or retries a `put`, its partitions are paused and the consumer is still polled, so it stays in its group.
+//! An offset is committed only if `put` has accepted all records before it and `pre_commit` has returned it.
+//! While the task is paused or retries a `put`, its partitions are paused and the consumer is still polled,
+//! so it stays in its group.
 
 use std::collections::BTreeSet;
 use std::mem::take;
@@ -161,7 +162,8 @@ impl Sink<'_> {
         Ok(())
     }
 
-    /// Carries out the task's seeks and pauses. The consumer refuses those of partitions that it has just lost.
+    /// Carries out the task's seeks and pauses. The consumer refuses those of partitions that it has just
+    /// lost.
     fn steer(&mut self, is_held: bool) {
         self.seek();
         let wishes = self.context.wishes().lock();

@@ -53,7 +53,8 @@ impl SinkBatch {
         self.pending.drain(..).map(|records| (records.partition().clone(), records.next_offset())).collect()
     }
 
-    /// Returns the records for `put`, and how many were read. The others are dropped or safe in the dead-letter queue.
+    /// Returns the records for `put`, and how many were read. The others are dropped or safe in the
+    /// dead-letter queue.
     pub(super) async fn decode(&mut self) -> Result<(Vec<SinkRecord>, usize), Error> {
         let (mut decoded, mut count) = (Vec::new(), 0);
         for records in &self.pending {

@@ -2,8 +2,8 @@
 //!
 //! At least once: an offset is stored only after its record and all records before it are acknowledged.
 //!
-//! Exactly once (KIP-618): records and offsets go into one transaction. A task reads its offsets only after the leader has
-//! fenced the connector's earlier tasks and its own producer has fenced its predecessor.
+//! Exactly once (KIP-618): records and offsets go into one transaction. A task reads its offsets only after
+//! the leader has fenced the connector's earlier tasks and its own producer has fenced its predecessor.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -137,7 +137,8 @@ impl Source<'_> {
         Ok(())
     }
 
-    /// Polls once. The poll is cancelled only for an order or for records in flight, so a slow one is not starved.
+    /// Polls once. The poll is cancelled only for an order or for records in flight, so a slow one is not
+    /// starved.
     async fn step(&mut self) -> Result<(), Error> {
         let is_plain = self.transactions == Transactions::None;
         let in_flight = &self.writer.in_flight;
@@ -212,7 +213,8 @@ impl Source<'_> {
     /// Stores offsets, then tells the task.
     async fn commit(&mut self) -> Result<(), Error> {
         if self.transactions == Transactions::None {
-            // The offsets before a refused record are stored all the same, so a restart does not repeat their records.
+            // The offsets before a refused record are stored all the same, so a restart does not repeat their
+            // records.
             let settled = self.settle();
             let offsets = self.acknowledged.list();
             if !offsets.is_empty() {

@@ -1,4 +1,5 @@
-//! The `errors.*` settings: whether a failed record is retried, logged, sent to the dead-letter queue, or skipped.
+//! The `errors.*` settings: whether a failed record is retried, logged, sent to the dead-letter queue, or
+//! skipped.
 
 use std::fmt::Debug;
 use std::sync::Arc;

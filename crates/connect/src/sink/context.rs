@@ -66,8 +66,8 @@ impl SinkTaskContext {
         Self { wishes: Arc::default(), errant, connector: connector.into(), task }
     }
 
-    /// Takes records that alone are bad, so that the task can go on without them. `None` if the connector has neither a
-    /// dead-letter queue nor `errors.log.enable`: then the task has to fail.
+    /// Takes records that alone are bad, so that the task can go on without them. `None` if the connector has
+    /// neither a dead-letter queue nor `errors.log.enable`: then the task has to fail.
     pub fn errant_records(&self) -> Option<&ErrantRecordReporter> {
         self.errant.as_ref()
     }
@@ -126,8 +126,8 @@ impl ErrantRecordReporter {
         Self(tolerance)
     }
 
-    /// Reports a record with what is wrong with it. Returns once it is safe in the dead-letter queue, or an error if the
-    /// connector tolerates none (`errors.tolerance=none`): then the task has to fail with it.
+    /// Reports a record with what is wrong with it. Returns once it is safe in the dead-letter queue, or an
+    /// error if the connector tolerates none (`errors.tolerance=none`): then the task has to fail with it.
     pub async fn report(&self, record: SinkRecord, error: Error) -> Result<(), Error> {
         self.0.report(record, error).await
     }

@@ -14,7 +14,8 @@ use crate::{Error, SinkRecord};
 /// Offsets by partition: the next record to read.
 pub type Offsets = BTreeMap<TopicPartition, i64>;
 
-/// A sink connector: it divides the work among tasks, which do it. Partitions are shared among tasks by Connect.
+/// A sink connector: it divides the work among tasks, which do it. Partitions are shared among tasks by
+/// Connect.
 ///
 /// Methods may be written as `async fn`.
 pub trait SinkConnector: Sized + Send + Sync + 'static {
@@ -43,8 +44,8 @@ pub trait SinkConnector: Sized + Send + Sync + 'static {
         async {}
     }
 
-    /// Checks offsets that a user wants to set (`None` is a reset), for sinks that keep offsets themselves. Returns
-    /// whether the connector knows that the offsets are right.
+    /// Checks offsets that a user wants to set (`None` is a reset), for sinks that keep offsets themselves.
+    /// Returns whether the connector knows that the offsets are right.
     fn alter_offsets(
         _config: &Settings,
         _offsets: &BTreeMap<TopicPartition, Option<i64>>,
@@ -55,8 +56,8 @@ pub trait SinkConnector: Sized + Send + Sync + 'static {
 
 /// A task of a sink connector.
 ///
-/// Connect calls `open`, then `put` as records come, and `pre_commit` from time to time; it commits what that returns. After
-/// a crash records come again from the committed offsets on.
+/// Connect calls `open`, then `put` as records come, and `pre_commit` from time to time; it commits what that
+/// returns. After a crash records come again from the committed offsets on.
 pub trait SinkTask: Sized + Send + 'static {
     /// Opens the destination.
     fn start(config: Config, context: SinkTaskContext) -> impl Future<Output = Result<Self, Error>> + Send;
@@ -66,10 +67,11 @@ pub trait SinkTask: Sized + Send + 'static {
         async { Ok(()) }
     }
 
-    /// Takes records, at once or until the next `flush`. May be called with none, so that a task can do what is due.
+    /// Takes records, at once or until the next `flush`. May be called with none, so that a task can do what
+    /// is due.
     ///
-    /// After a [retriable](Error::retriable) error the same records come again, after any other the task fails. A record
-    /// that alone is bad can be handed to [`SinkTaskContext::errant_records`].
+    /// After a [retriable](Error::retriable) error the same records come again, after any other the task
+    /// fails. A record that alone is bad can be handed to [`SinkTaskContext::errant_records`].
     fn put(&mut self, records: Vec<SinkRecord>) -> impl Future<Output = Result<(), Error>> + Send;
 
     /// Makes all records taken so far durable.
@@ -79,8 +81,8 @@ pub trait SinkTask: Sized + Send + 'static {
 
     /// Returns the offsets that may be committed: all of them after a `flush`, unless the task knows better.
     ///
-    /// It is also called after `put` has failed, and has to fail if records of earlier calls were lost. After a retriable error
-    /// the partitions are closed, rewound to their committed offsets and opened again.
+    /// It is also called after `put` has failed, and has to fail if records of earlier calls were lost. After
+    /// a retriable error the partitions are closed, rewound to their committed offsets and opened again.
     fn pre_commit(&mut self, offsets: Offsets) -> impl Future<Output = Result<Offsets, Error>> + Send {
         async move {
             self.flush(&offsets).await?;
@@ -88,7 +90,8 @@ pub trait SinkTask: Sized + Send + 'static {
         }
     }
 
-    /// These partitions are given to others. Offsets were committed before, unless the partitions are lost already.
+    /// These partitions are given to others. Offsets were committed before, unless the partitions are lost
+    /// already.
     fn close(&mut self, _partitions: &[TopicPartition]) -> impl Future<Output = Result<(), Error>> + Send {
         async { Ok(()) }
     }

@@ -20,8 +20,8 @@ pub trait SourceConnector: Sized + Send + Sync + 'static {
     /// The settings that the connector accepts, besides those that Connect has for every connector.
     fn config() -> ConfigDef;
 
-    /// Starts the connector with settings that passed validation. It may watch its source in the background and ask for
-    /// new task settings through the context.
+    /// Starts the connector with settings that passed validation. It may watch its source in the background
+    /// and ask for new task settings through the context.
     fn start(
         config: Config,
         context: SourceConnectorContext,
@@ -40,8 +40,8 @@ pub trait SourceConnector: Sized + Send + Sync + 'static {
         async {}
     }
 
-    /// Whether every record can be delivered exactly once with these settings: its source offsets say all about where
-    /// to go on. `None` means that the connector does not know.
+    /// Whether every record can be delivered exactly once with these settings: its source offsets say all
+    /// about where to go on. `None` means that the connector does not know.
     fn exactly_once_support(_config: &Settings) -> Option<bool> {
         None
     }
@@ -51,8 +51,8 @@ pub trait SourceConnector: Sized + Send + Sync + 'static {
         false
     }
 
-    /// Checks offsets that a user wants to set (`None` is a reset) and carries out what is to be done for that in the
-    /// source. Returns whether the connector knows that the offsets are right.
+    /// Checks offsets that a user wants to set (`None` is a reset) and carries out what is to be done for
+    /// that in the source. Returns whether the connector knows that the offsets are right.
     fn alter_offsets(
         _config: &Settings,
         _offsets: &[(Map, Option<Map>)],
@@ -68,15 +68,17 @@ pub trait SourceTask: Sized + Send + 'static {
 
     /// Waits for the next records and returns them. An empty list is fine too.
     ///
-    /// It has to be cancel safe: the future is dropped when the task is paused or stopped, and when earlier records are
-    /// acknowledged or due for a commit. So keep records that were taken from the source in `self` across an `await`.
+    /// It has to be cancel safe: the future is dropped when the task is paused or stopped, and when earlier
+    /// records are acknowledged or due for a commit. So keep records that were taken from the source in
+    /// `self` across an `await`.
     fn poll(&mut self) -> impl Future<Output = Result<Vec<SourceRecord>, Error>> + Send;
 
-    /// The record is in its topic, or was dropped or skipped (`None`). Calls come in the order of `poll`, and the record has
-    /// only its source partition and offset left.
+    /// The record is in its topic, or was dropped or skipped (`None`). Calls come in the order of `poll`, and
+    /// the record has only its source partition and offset left.
     fn commit_record(&mut self, _record: &SourceRecord, _delivered: Option<RecordMetadata>) {}
 
-    /// The offsets of all records for which `commit_record` was called are stored now: the source may forget them.
+    /// The offsets of all records for which `commit_record` was called are stored now: the source may forget
+    /// them.
     fn commit(&mut self) -> impl Future<Output = Result<(), Error>> + Send {
         async { Ok(()) }
     }

@@ -1,10 +1,10 @@
 //! The machine that replays the config topic, and the records that it understands.
 //!
-//! Task configs count only once the commit record for the whole set is read. Compaction can leave a commit without its
-//! tasks; the connector then has none until it writes them again.
+//! Task configs count only once the commit record for the whole set is read. Compaction can leave a commit
+//! without its tasks; the connector then has none until it writes them again.
 //!
-//! Fields named `*_at` hold the state's offset right after the record in question. Workers compare them with the offset
-//! at which they last acted, so no event can be missed.
+//! Fields named `*_at` hold the state's offset right after the record in question. Workers compare them with
+//! the offset at which they last acted, so no event can be missed.
 
 use std::collections::BTreeMap;
 

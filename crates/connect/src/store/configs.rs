@@ -48,7 +48,8 @@ impl ConfigStore {
         }
     }
 
-    /// Writes records, in one transaction if there is a transactional producer. Waits until the state holds them.
+    /// Writes records, in one transaction if there is a transactional producer. Waits until the state holds
+    /// them.
     pub(crate) async fn write(
         &self,
         transactional: Option<&Producer>,

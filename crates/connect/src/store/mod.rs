@@ -1,7 +1,8 @@
 //! What a cluster of workers remembers: configs, statuses and source offsets.
 //!
-//! Each store replays a compacted topic in Kafka Connect's record formats, so either kind of worker can continue where the
-//! other stopped. A standalone worker applies the same records directly, and keeps only the offsets, in a file.
+//! Each store replays a compacted topic in Kafka Connect's record formats, so either kind of worker can
+//! continue where the other stopped. A standalone worker applies the same records directly, and keeps only
+//! the offsets, in a file.
 
 pub(crate) mod config_state;
 pub(crate) mod configs;

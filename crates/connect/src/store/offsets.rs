@@ -1,7 +1,8 @@
 //! Source offsets, in a topic or in a standalone worker's file.
 //!
-//! A key is the JSON `[connector, partition]`. Kafka Connect compares keys as bytes, so the order of a partition's members
-//! matters to it. Here it doesn't, and a partition keeps the key under which it was found.
+//! A key is the JSON `[connector, partition]`. Kafka Connect compares keys as bytes, so the order of a
+//! partition's members matters to it. Here it doesn't, and a partition keeps the key under which it was
+//! found.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -141,7 +142,8 @@ pub(crate) struct ConnectorOffsets {
 }
 
 impl ConnectorOffsets {
-    /// `is_transactional` says that the connector's producer writes the offsets, to whichever cluster it uses.
+    /// `is_transactional` says that the connector's producer writes the offsets, to whichever cluster it
+    /// uses.
     pub(crate) async fn open(
         connector: &str,
         clients: Clients<'_>,

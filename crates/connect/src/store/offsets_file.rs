@@ -1,4 +1,5 @@
-//! A standalone worker's offsets file: a serialized `java.util.HashMap` of byte arrays, as Kafka Connect writes it.
+//! A standalone worker's offsets file: a serialized `java.util.HashMap` of byte arrays, as Kafka Connect
+//! writes it.
 //!
 //! The file is replaced atomically, and a lock keeps a second worker away from it.
 

@@ -57,7 +57,8 @@ impl TopicLog {
         self.positions.borrow().len()
     }
 
-    /// Waits until all records written before this call are applied, which includes the end of open transactions.
+    /// Waits until all records written before this call are applied, which includes the end of open
+    /// transactions.
     pub(super) async fn read_to_end(&self) -> Result<(), Error> {
         let failed = format!("Failed to read topic '{}' to its end", self.topic);
         let specs = self.positions.borrow().keys().map(|it| (it.clone(), OffsetSpec::Latest)).collect();

@@ -23,8 +23,8 @@ impl Nulls {
             .unwrap_or(&Value::Null)
     }
 
-    /// Moves the fields into a struct of `schema` in their order, except those for which `change` returns `None`.
-    /// Further fields of `schema` are null.
+    /// Moves the fields into a struct of `schema` in their order, except those for which `change` returns
+    /// `None`. Further fields of `schema` are null.
     pub(super) fn rebuild(
         self,
         old: Struct,
@@ -47,7 +47,8 @@ impl Nulls {
     }
 }
 
-/// Returns a required struct schema with the description of `old` and the fields that `change` makes of its fields.
+/// Returns a required struct schema with the description of `old` and the fields that `change` makes of its
+/// fields.
 pub(super) fn rebuild_schema(
     old: &Schema,
     change: impl Fn(Field) -> Result<Option<Field>, Error>,

@@ -1,4 +1,5 @@
-//! Transforms that decide where a record goes: `RegexRouter`, `TimestampRouter`, and `Filter`, which drops it.
+//! Transforms that decide where a record goes: `RegexRouter`, `TimestampRouter`, and `Filter`, which drops
+//! it.
 
 use regex::Regex;
 

@@ -1,4 +1,5 @@
-//! Maven's version ranges, with which settings pin a plug-in (KIP-891). A worker has one version of each plug-in.
+//! Maven's version ranges, with which settings pin a plug-in (KIP-891). A worker has one version of each
+//! plug-in.
 
 use std::ops::{Bound, RangeBounds};
 

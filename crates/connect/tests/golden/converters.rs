@@ -12,7 +12,8 @@ use crate::vectors::{self, Failure};
 fn converters_match_kafka() {
     let mut all = vectors::read("converters");
     all.retain(is_expressible);
-    // For the header `null` Kafka returns no object at all. Its worker takes that as null; the recorder trips over it.
+    // For the header `null` Kafka returns no object at all. Its worker takes that as null; the recorder trips
+    // over it.
     for vector in all.iter_mut().filter(|vector| vector["converter"] == "SimpleHeaderConverter") {
         if vector["error"]["class"] == "NullPointerException" {
             vector.as_object_mut().unwrap().remove("error");

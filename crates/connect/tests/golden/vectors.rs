@@ -33,7 +33,8 @@ pub(crate) fn check(
     assert!(wrong.is_empty(), "{} of {} vectors differ:\n{}", wrong.len(), vectors.len(), wrong.join("\n"));
 }
 
-/// Step, class and message must be equal. Of a cause only the class is, since its text comes from Java's libraries.
+/// Step, class and message must be equal. Of a cause only the class is, since its text comes from Java's
+/// libraries.
 fn is_recorded((step, error): &Failure, recorded: &Json) -> bool {
     let simple = |error: &Error| error.class().rsplit('.').next().unwrap();
     let cause = recorded["cause"].as_str().and_then(|cause| cause.split(':').next());

@@ -1,7 +1,7 @@
 //! The reading position in one file.
 //!
-//! A position comes with a hash of the bytes before it, which each read checks. If they differ, the file was truncated or
-//! its inode was reused, and it is read from the start.
+//! A position comes with a hash of the bytes before it, which each read checks. If they differ, the file was
+//! truncated or its inode was reused, and it is read from the start.
 
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
@@ -112,7 +112,8 @@ impl Cursor {
         )))
     }
 
-    /// Reads the byte-order mark, the skipped lines and the header. `None` if the file does not have them all yet.
+    /// Reads the byte-order mark, the skipped lines and the header. `None` if the file does not have them all
+    /// yet.
     fn read_head(&mut self, file: &File, rules: &Rules) -> Result<Option<(Encoding, Syntax)>, Error> {
         let bytes = read_at(file, 0, BATCH_BYTES)?;
         let (encoding, mark_size) = rules.encoding.or_marked(&bytes);

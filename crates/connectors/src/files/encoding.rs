@@ -1,4 +1,5 @@
-//! The encodings of files. A source resumes at a byte position, so it must map decoded text back to the file's bytes.
+//! The encodings of files. A source resumes at a byte position, so it must map decoded text back to the
+//! file's bytes.
 
 /// The characters of the bytes 0x80 to 0x9f; the others are those of ISO 8859-1.
 const WINDOWS_1252: &str = "€\u{81}‚ƒ„…†‡ˆ‰Š‹Œ\u{8d}Ž\u{8f}\u{90}‘’“”•–—˜™š›œ\u{9d}žŸ";
@@ -11,7 +12,8 @@ pub(super) enum Encoding {
 }
 
 impl Encoding {
-    /// Returns the encoding that a byte-order mark at the start of `head` names, or else `self`, and the mark's size.
+    /// Returns the encoding that a byte-order mark at the start of `head` names, or else `self`, and the
+    /// mark's size.
     pub(super) fn or_marked(self, head: &[u8]) -> (Self, usize) {
         match head {
             [0xef, 0xbb, 0xbf, ..] => (Self::Utf8, 3),

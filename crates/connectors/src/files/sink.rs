@@ -1,6 +1,7 @@
 //! The file sink: appends to a file and renames it when it is full or old.
 //!
-//! Each batch is synced. A write that fails, as on a full disk, is cut off again, so the retry leaves no broken line.
+//! Each batch is synced. A write that fails, as on a full disk, is cut off again, so the retry leaves no
+//! broken line.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -103,7 +104,8 @@ impl Appender {
     }
 }
 
-/// Returns the rows in the columns of the file. If they have a new column, rotates the file and begins with a header.
+/// Returns the rows in the columns of the file. If they have a new column, rotates the file and begins with a
+/// header.
 fn csv_rows(path: &Path, delimiter: u8, values: &[SchemaAndValue]) -> io::Result<Vec<u8>> {
     let rows: Vec<_> = values.iter().map(|value| Typed::from(value).fields_or("value")).collect();
     let mut header = csv::StringRecord::new();

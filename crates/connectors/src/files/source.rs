@@ -1,7 +1,7 @@
 //! The file source: follows the files of a folder that match a pattern, through rotations.
 //!
-//! A file is known by its inode, so it keeps its position when it is renamed, also while the task is stopped. The file
-//! with the oldest change is read first, which keeps the lines of a rotated log in order.
+//! A file is known by its inode, so it keeps its position when it is renamed, also while the task is stopped.
+//! The file with the oldest change is read first, which keeps the lines of a rotated log in order.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, Metadata};

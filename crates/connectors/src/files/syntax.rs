@@ -59,7 +59,8 @@ impl Syntax {
     }
 }
 
-/// The parser ends a row at the end of its input. So a letter is appended, and the row that holds it is left out.
+/// The parser ends a row at the end of its input. So a letter is appended, and the row that holds it is left
+/// out.
 fn rows(text: &[u8], delimiter: u8, is_final: bool) -> impl Iterator<Item = (&[u8], ByteRecord)> {
     let tail: &[u8] = if is_final { b"\nx" } else { b"x" };
     let mut reader = ReaderBuilder::new()
@@ -75,8 +76,8 @@ fn rows(text: &[u8], delimiter: u8, is_final: bool) -> impl Iterator<Item = (&[u
     })
 }
 
-/// Chooses the delimiter that gives the first row the most columns; the comma wins a tie. The second row counts next, so
-/// that a title above the header is an error and does not make the whole file one column.
+/// Chooses the delimiter that gives the first row the most columns; the comma wins a tie. The second row
+/// counts next, so that a title above the header is an error and does not make the whole file one column.
 fn guess_delimiter(text: &[u8]) -> u8 {
     let width = |delimiter: &u8| {
         rows(text, *delimiter, false)

@@ -1,6 +1,7 @@
 //! The HTTP source: polls a URL for JSON.
 //!
-//! With a cursor, each request asks for the items after the last one. Without, a response counts only if it changed.
+//! With a cursor, each request asks for the items after the last one. Without, a response counts only if it
+//! changed.
 
 use std::time::Duration;
 

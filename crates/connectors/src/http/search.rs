@@ -1,6 +1,7 @@
 //! The sink for OpenSearch and Elasticsearch.
 //!
-//! Every document has an id, and a failed bulk request is repeated whole and in order, so repeats leave no trace.
+//! Every document has an id, and a failed bulk request is repeated whole and in order, so repeats leave no
+//! trace.
 
 use std::collections::BTreeMap;
 

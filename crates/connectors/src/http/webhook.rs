@@ -1,4 +1,5 @@
-//! The webhook source: the body of each POST becomes a record. The caller gets 200 only once the record is in its topic.
+//! The webhook source: the body of each POST becomes a record. The caller gets 200 only once the record is in
+//! its topic.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -78,7 +79,8 @@ impl Reader for Webhook {
         let routes = Router::new().fallback(move |request: Request| async move {
             tokio::time::timeout(PATIENCE, webhook.receive(request, &outbox)).await.map_err(unavailable)?
         });
-        // Dropping the sender closes the kept-alive connections, which would otherwise stay with a stopped task.
+        // Dropping the sender closes the kept-alive connections, which would otherwise stay with a stopped
+        // task.
         let (_running, stopped) = oneshot::channel::<()>();
         Ok(axum::serve(listener, routes)
             .with_graceful_shutdown(async { stopped.await.unwrap_or(()) })

@@ -1,11 +1,13 @@
 //! Publishes a partition's files and its next offset in one atomic step.
 //!
 //! 1. The files are uploaded under temporary names into the partition's journal folder.
-//! 2. A commit with the next number is created, on the condition that it does not exist. This is the atomic step.
+//! 2. A commit with the next number is created, on the condition that it does not exist. This is the atomic
+//!    step.
 //! 3. The files are renamed to their places, and older entries of the folder are deleted.
 //!
-//! A task that opens the partition repeats step 3 for the newest commit. Of two tasks that both believe that they own the
-//! partition, the second fails at step 2. File boundaries need not be reproducible, so files may end by the wall clock.
+//! A task that opens the partition repeats step 3 for the newest commit. Of two tasks that both believe that
+//! they own the partition, the second fails at step 2. File boundaries need not be reproducible, so files may
+//! end by the wall clock.
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;

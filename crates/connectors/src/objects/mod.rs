@@ -1,7 +1,8 @@
-//! The object sink: files of JSON lines, Avro or Parquet in S3 or a local folder, with each record exactly once.
+//! The object sink: files of JSON lines, Avro or Parquet in S3 or a local folder, with each record exactly
+//! once.
 //!
-//! Records wait in memory, by partition. The store itself says where a partition continues (`journal.rs`), so any
-//! error simply fails the task: the restart reads the lost buffers from the topic again.
+//! Records wait in memory, by partition. The store itself says where a partition continues (`journal.rs`), so
+//! any error simply fails the task: the restart reads the lost buffers from the topic again.
 
 #[cfg(feature = "avro")]
 mod avro;

@@ -1,7 +1,7 @@
 //! Writes Parquet files of one row group, compressed with Snappy.
 //!
-//! Each leaf of the shape is a column. For each entry, the definition level says how many steps of the leaf's path are
-//! present, and the repetition level says in which list the entry is a further item.
+//! Each leaf of the shape is a column. For each entry, the definition level says how many steps of the leaf's
+//! path are present, and the repetition level says in which list the entry is a further item.
 
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! The schema of an Avro or Parquet file, merged from its records. Every field may be null.
 //!
-//! A record's shape comes from its schema, or else from its values. Along with it the values take their stored form:
-//! structs become maps, dates days, times microseconds, and decimals bytes.
+//! A record's shape comes from its schema, or else from its values. Along with it the values take their
+//! stored form: structs become maps, dates days, times microseconds, and decimals bytes.
 
 use klamm_connect::Error;
 use klamm_connect::data::{DAY_MS, Schema, Type, Value};

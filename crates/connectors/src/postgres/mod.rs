@@ -1,8 +1,10 @@
-//! Change capture for PostgreSQL: a snapshot, then logical replication with `pgoutput`, in Debezium's envelope.
+//! Change capture for PostgreSQL: a snapshot, then logical replication with `pgoutput`, in Debezium's
+//! envelope.
 //!
 //! Three rules keep a change from being lost or repeated:
 //!
-//! - The slot is created before the snapshot and never dropped, so it holds every change that a snapshot did not see.
+//! - The slot is created before the snapshot and never dropped, so it holds every change that a snapshot did
+//!   not see.
 //! - Each record's source offset names that very record, and a restart skips everything up to it.
 //! - The slot advances only past transactions whose offsets the worker has stored.
 
@@ -148,7 +150,8 @@ impl Capture {
         (self.included.is_empty() || self.included.is_match(&name)) && !self.excluded.is_match(&name)
     }
 
-    /// Begins the snapshot's transaction and returns the slot's position. A new slot starts exactly at that snapshot.
+    /// Begins the snapshot's transaction and returns the slot's position. A new slot starts exactly at that
+    /// snapshot.
     async fn begin(&self, connection: &mut Connection, has_offset: bool) -> Result<i64, Error> {
         let slot = &self.slot;
         let query = format!(

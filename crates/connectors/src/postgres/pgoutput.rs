@@ -1,4 +1,5 @@
-//! The messages of a replication stream with version 1 of `pgoutput`, which sends only committed transactions.
+//! The messages of a replication stream with version 1 of `pgoutput`, which sends only committed
+//! transactions.
 
 use bytes::{Buf, Bytes};
 use klamm_connect::Error;
@@ -18,7 +19,8 @@ pub(super) enum Message {
     },
     /// Precedes the first change of a table, and the first after its columns have changed.
     Relation(Relation),
-    /// An insert has only `new`, a delete only `old`. An update has `old` only if the replica identity calls for it.
+    /// An insert has only `new`, a delete only `old`. An update has `old` only if the replica identity calls
+    /// for it.
     Change {
         op: &'static str,
         lsn: i64,

@@ -1,7 +1,8 @@
 //! Reads the existing rows: tables by name, rows by key.
 //!
-//! An interrupted snapshot continues after its last key, and sees the remaining rows as they are then. The stream still
-//! starts where the slot was created, so it replays older changes of these rows and ends at their current state.
+//! An interrupted snapshot continues after its last key, and sees the remaining rows as they are then. The
+//! stream still starts where the slot was created, so it replays older changes of these rows and ends at
+//! their current state.
 
 use klamm_connect::data::{Map, Value};
 use klamm_connect::{Error, SourceRecord};
@@ -27,7 +28,8 @@ pub(super) async fn take(
     let mut tables = catalog::published(connection, capture).await?;
     tables.retain(|table| name_of(table).as_str() >= text("snapshot_table"));
     tables.sort_by_key(name_of);
-    // A table that ALTER TABLE rewrites would look empty to this transaction. Reading it takes a lock against that.
+    // A table that ALTER TABLE rewrites would look empty to this transaction. Reading it takes a lock against
+    // that.
     for table in &tables {
         connection.query(&format!("SELECT {} LIMIT 0", table.rows)).await?;
     }

@@ -47,7 +47,8 @@ struct Projection {
 }
 
 impl<'c> Table<'c> {
-    /// All columns outside of the key are optional, since the log does not say which were `NOT NULL` at the time.
+    /// All columns outside of the key are optional, since the log does not say which were `NOT NULL` at the
+    /// time.
     pub(super) fn new(relation: Relation, capture: &'c Capture) -> Self {
         let name = format!("{}.{}", relation.schema, relation.name);
         let topic = topic_name(&format!("{}.{name}", capture.prefix));
@@ -79,7 +80,8 @@ impl<'c> Table<'c> {
         Self { capture, relation, topic: topic.into(), key, value, envelope }
     }
 
-    /// Returns the records of a change. A new key is a delete and a create, so that compaction drops the old one.
+    /// Returns the records of a change. A new key is a delete and a create, so that compaction drops the old
+    /// one.
     pub(super) fn change(
         &self,
         old: Option<&Row>,

@@ -1,7 +1,7 @@
 //! Completes updates. The log leaves out large values that did not change, and a sink would overwrite them.
 //!
-//! They come from the old row if the log has it, or else from the table. The table may have a newer value or no row any
-//! more; then a later event follows, so the last event of each key is right.
+//! They come from the old row if the log has it, or else from the table. The table may have a newer value or
+//! no row any more; then a later event follows, so the last event of each key is right.
 
 use std::time::Duration;
 

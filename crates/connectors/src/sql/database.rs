@@ -97,7 +97,8 @@ impl Database {
         outcome
     }
 
-    /// Only a refused value or a violated constraint is the fault of a record. All else may pass, even a missing column.
+    /// Only a refused value or a violated constraint is the fault of a record. All else may pass, even a
+    /// missing column.
     fn classify(&self, error: &sqlx::Error) -> Error {
         let code = error.as_database_error().and_then(|error| error.code()).unwrap_or_default();
         let is_data = match self.dialect {

@@ -1,7 +1,7 @@
 //! The differences between the databases. Every name and value in a statement is quoted here.
 //!
-//! Values are literals and not parameters, because PostgreSQL converts a literal to whatever type its column has, and
-//! because a whole batch then takes one round trip. The quoting holds in every mode of a server.
+//! Values are literals and not parameters, because PostgreSQL converts a literal to whatever type its column
+//! has, and because a whole batch then takes one round trip. The quoting holds in every mode of a server.
 
 use klamm_connect::Error;
 use klamm_connect::data::{Schema, Type, Value};

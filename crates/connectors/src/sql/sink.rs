@@ -19,7 +19,8 @@ pub(crate) struct SqlSink {
     deletes: bool,
     creates: bool,
     evolves: bool,
-    /// The folded names of the columns of existing tables, and whether each drops fractions. Any error clears it.
+    /// The folded names of the columns of existing tables, and whether each drops fractions. Any error clears
+    /// it.
     tables: HashMap<TableName, HashMap<String, bool>>,
 }
 
@@ -148,7 +149,8 @@ impl SqlSink {
         Ok(true)
     }
 
-    /// Creates the table or the columns that the cells need. A null of unknown type needs none and is dropped.
+    /// Creates the table or the columns that the cells need. A null of unknown type needs none and is
+    /// dropped.
     async fn fit(&mut self, table: &TableName, cells: &mut Vec<Cell>) -> Result<(), Error> {
         let (dialect, known) = (self.database.dialect, self.tables.get(table));
         let rounds = |cell: &Cell| known?.get(&dialect.folded(&cell.name)).copied();
@@ -184,7 +186,8 @@ impl SqlSink {
             }
         };
         tracing::info!("running {statements:?}");
-        // A race with another task shows as a violated constraint of the catalog, which is not the record's fault.
+        // A race with another task shows as a violated constraint of the catalog, which is not the record's
+        // fault.
         self.database.query(statements).await.retriable(format!("could not create or extend {name}"))?;
         self.tables.remove(table);
         Ok(())

@@ -1,4 +1,5 @@
-//! Tasks driven as a worker drives them, against files, SQLite and local servers. `systems/` tests the real systems.
+//! Tasks driven as a worker drives them, against files, SQLite and local servers. `systems/` tests the real
+//! systems.
 
 mod exec;
 mod files;
@@ -60,7 +61,8 @@ async fn deliver(task: &mut impl SinkTask, records: Vec<SinkRecord>) -> Result<(
     task.put(Vec::new()).await
 }
 
-/// Returns one record for each item of a JSON array, with offsets from `first` on. A field `id` is also the key.
+/// Returns one record for each item of a JSON array, with offsets from `first` on. A field `id` is also the
+/// key.
 fn records(first: i64, values: serde_json::Value) -> Vec<SinkRecord> {
     let data = |value: &serde_json::Value| SchemaAndValue::schemaless(json::from_json(value.clone()));
     let record = |(value, offset)| {

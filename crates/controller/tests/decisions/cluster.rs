@@ -1,4 +1,5 @@
-//! A controller with a log of its own: what it decides is written as a batch, read back, applied, and checked.
+//! A controller with a log of its own: what it decides is written as a batch, read back, applied, and
+//! checked.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

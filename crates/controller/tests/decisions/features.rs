@@ -41,7 +41,8 @@ fn unready(level: i16) -> Result<(), String> {
 #[test]
 fn the_quorum_has_the_word_on_its_level() {
     use ErrorCode as E;
-    // The quorum's level and whether it can change, what is asked, and the answer with the level that the quorum is raised to.
+    // The quorum's level and whether it can change, what is asked, and the answer with the level that the
+    // quorum is raised to.
     type Case = (i16, bool, &'static [(&'static str, i16, i8)], bool, (ErrorCode, Option<i16>));
     let cases: &[Case] = &[
         (0, true, &[("kraft.version", 1, UPGRADE)], false, (E::NONE, Some(1))),

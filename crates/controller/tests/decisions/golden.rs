@@ -1,5 +1,6 @@
-//! The metadata logs of Kafka 4.4.0 nodes: followed record by record, and wherever a heartbeat or a request for producer ids must have been
-//! the cause of a batch, decided again: the controller would have written the same.
+//! The metadata logs of Kafka 4.4.0 nodes: followed record by record, and wherever a heartbeat or a request
+//! for producer ids must have been the cause of a batch, decided again: the controller would have written the
+//! same.
 
 use std::fs;
 

@@ -1,5 +1,6 @@
-//! Random requests on four brokers, from many seeds. The cluster checks after each that the records apply, that what follows from them is
-//! kept, that each partition makes sense, and that a snapshot would hold it all; here also that brokers keep promises to each other.
+//! Random requests on four brokers, from many seeds. The cluster checks after each that the records apply,
+//! that what follows from them is kept, that each partition makes sense, and that a snapshot would hold it
+//! all; here also that brokers keep promises to each other.
 
 use klamm_metadata::MetadataVersion;
 use klamm_metadata::partition::NO_LEADER;

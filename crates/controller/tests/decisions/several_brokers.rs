@@ -268,7 +268,8 @@ fn a_reassignment_is_cancelled() {
     assert!(cluster.partition("t", 0).has_preferred_leader());
 }
 
-/// What was added and is to leave again is not waited for: Kafka's controller does, and the reassignment never ends.
+/// What was added and is to leave again is not waited for: Kafka's controller does, and the reassignment
+/// never ends.
 #[test]
 fn a_reassignment_is_replaced_by_another() {
     let mut cluster = Cluster::with_brokers(&[1, 2, 3, 4]);
@@ -348,7 +349,8 @@ fn what_is_lost_with_a_directory_is_not_led_again() {
     assert_eq!(state(&cluster).0, NO_LEADER);
 }
 
-/// A broker was stopped in order, and came back without the directory. What it has in another one is not the copy that was eligible.
+/// A broker was stopped in order, and came back without the directory. What it has in another one is not the
+/// copy that was eligible.
 #[test]
 fn an_empty_copy_in_place_of_a_lost_one_is_not_eligible() {
     let mut cluster = Cluster::with_brokers(&[1, 2]);

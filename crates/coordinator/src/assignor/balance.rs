@@ -1,9 +1,9 @@
 //! The uniform assignor where members subscribe to different topics.
 //!
-//! Members keep what they have of the topics they still subscribe to. What is left goes, topic by topic, to whoever has
-//! least. Then topics are gone over again and again, and partitions move from those who have most to those who have
-//! least, until nothing changes or it has taken too long: with subscriptions that overlap only partly, moving a partition of
-//! one topic can make room for another.
+//! Members keep what they have of the topics they still subscribe to. The remaining partitions go, topic by
+//! topic, to the member with the fewest. Then topics are gone over again and again, and partitions move from
+//! those who have most to those who have least, until nothing changes or it has taken too long: with
+//! subscriptions that overlap only partly, moving a partition of one topic can make room for another.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -12,8 +12,8 @@ use klamm_protocol::Uuid;
 
 use super::{Partitions, Subscribers};
 
-/// How often all topics are gone over at most. One round is enough where subscriptions are equal, and each later one
-/// about halves the difference that is left.
+/// How often all topics are gone over at most. One round is enough where subscriptions are equal, and each
+/// later one about halves the difference that is left.
 const ROUNDS_MAX: usize = 16;
 
 struct Topic {
@@ -97,7 +97,8 @@ impl Balance {
         }
     }
 
-    /// Moves partitions of one topic until its subscribers differ by no more than one, as far as they have any to give.
+    /// Moves partitions of one topic until its subscribers differ by no more than one, as far as they have
+    /// any to give.
     fn even_out_topic(&mut self, index: usize) -> bool {
         let Self { topics, loads } = self;
         let topic = &mut topics[index];
@@ -145,8 +146,8 @@ fn sorted_by_load(members: &[usize], loads: &[usize]) -> Vec<usize> {
 
 /// The subscribers of a topic that have partitions of it to give, the one with most first.
 ///
-/// Members are taken in rounds: all that have as many as the one with most give one partition each, from the last to the first;
-/// then those with one less join them, and so on.
+/// Members are taken in rounds: all that have as many as the one with most give one partition each, from the
+/// last to the first; then those with one less join them, and so on.
 struct Givers {
     /// By load at first; those with nothing to give are moved behind `end`.
     members: Vec<usize>,

@@ -1,7 +1,8 @@
-//! The assignors that the coordinator runs itself: who of a group reads which partitions.
+//! The coordinator's own assignors, which divide partitions among a group's members.
 //!
-//! They are functions of their input alone. Kafka's own results depend on the order of its hash maps here and there: for
-//! consumers, members and topics are taken in order in these places; for tasks, in the same order as Kafka's.
+//! They are functions of their input alone. Kafka's own results depend on the order of its hash maps here and
+//! there: for consumers, members and topics are taken in order in these places; for tasks, in the same order
+//! as Kafka's.
 
 mod balance;
 mod order;

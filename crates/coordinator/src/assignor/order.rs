@@ -1,13 +1,13 @@
 //! The order in which Java's collections give out their elements.
 //!
-//! Kafka's assignor of streams groups leaves it to them which of several equally loaded processes gets a task. Whoever
-//! is to come to the same assignment has to go through processes and members in the same order.
+//! Kafka's assignor of streams groups leaves it to them which of several equally loaded processes gets a
+//! task. Reaching the same assignment needs the same order of processes and members.
 
 /// The capacity of a hash map that was made without saying how large it will be.
 pub(super) const DEFAULT_CAPACITY: usize = 16;
 
-/// The places of `keys`, in the order in which a Java hash map that was made for `capacity` elements gives them out. They
-/// were put into it as they come.
+/// The places of `keys`, in the order in which a Java hash map that was made for `capacity` elements gives
+/// them out. They were put into it as they come.
 pub(super) fn of_hash_map<K: AsRef<str>>(keys: &[K], capacity: usize) -> Vec<usize> {
     let mut buckets = capacity.max(1).next_power_of_two();
     while keys.len() > buckets * 3 / 4 {

@@ -1,7 +1,7 @@
 //! The assignor for share groups: partitions may be with many members.
 //!
-//! Every partition goes to as many members as there are for each partition, rounded up, and members get equally many. What a
-//! member has stays with it as far as that allows.
+//! Every partition goes to as many members as there are for each partition, rounded up, and members get
+//! equally many. A member keeps its partitions as far as that allows.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -12,8 +12,8 @@ use super::{Partitions, Subscribers};
 
 type Partition = (Uuid, i32);
 
-/// The partitions of each member, in the order of the members. Only `assignable` ones are handed out. Where members subscribe
-/// to different topics, each topic is shared by itself.
+/// The partitions of each member, in the order of the members. Only `assignable` ones are handed out. Where
+/// members subscribe to different topics, each topic is shared by itself.
 #[must_use]
 pub fn assign(subscribers: &Subscribers, assignable: &Partitions) -> Vec<Partitions> {
     let members = &subscribers.members;

@@ -1,8 +1,9 @@
 //! The assignor of streams groups, which Kafka calls `sticky`.
 //!
-//! An active task stays with the member that runs it, or goes to one that has a copy of its state; what is left goes to
-//! the process with the least load for its number of members. Standby tasks keep further copies, each in another process.
-//! No member gets more than its fair share by being the one that had a task before.
+//! An active task stays with the member that runs it, or goes to one that has a copy of its state. The
+//! remaining tasks go to the process with the least load for its number of members. Standby tasks keep
+//! further copies, each in another process. No member gets more than its fair share by being the one that had
+//! a task before.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;

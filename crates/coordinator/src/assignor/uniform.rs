@@ -1,5 +1,5 @@
-//! The uniform assignor where all members subscribe to the same topics: any partition can go to any member, so counting
-//! is enough.
+//! The uniform assignor where all members subscribe to the same topics: any partition can go to any member,
+//! so counting is enough.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! What DescribeGroups and ListGroups say about a classic group.
+//! A classic group as DescribeGroups and ListGroups show it.
 
 use klamm_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use klamm_protocol::messages::list_groups_response::ListedGroup;

@@ -39,7 +39,8 @@ impl GroupState {
     }
 }
 
-/// The first rebalance of an empty group, which waits a while for more members whether or not all have joined.
+/// The first rebalance of an empty group, which waits a while for more members whether or not all have
+/// joined.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct InitialDelay {
     /// How long the delay now running lasts.
@@ -117,7 +118,8 @@ impl ClassicGroup {
         &self.id
     }
 
-    /// Whether the group only holds offsets: it exists because somebody committed, not because somebody joined.
+    /// Whether the group only holds offsets: it exists because somebody committed, not because somebody
+    /// joined.
     pub(crate) fn is_simple(&self) -> bool {
         self.protocol_type.is_none() && self.is_unused()
     }
@@ -294,8 +296,8 @@ impl ClassicGroup {
             && protocols.iter().any(|offered| self.is_offered_by_all(&offered.name))
     }
 
-    /// The protocol with the most votes: each member votes for the first of its own that all support. Among equals the
-    /// first by name wins, so that every replay of the same joins elects the same.
+    /// The protocol with the most votes: each member votes for the first of its own that all support. Among
+    /// equals the first by name wins, so that every replay of the same joins elects the same.
     pub(super) fn select_protocol(&self) -> Option<Box<str>> {
         let mut votes: BTreeMap<&str, usize> = BTreeMap::new();
         for member in self.members.values() {
@@ -356,8 +358,8 @@ impl ClassicGroup {
     }
 }
 
-/// The topics of one subscription: an int16 version, then the fields of that version. Topics come first in all of
-/// them, so the oldest layout reads every one.
+/// The topics of one subscription: an int16 version, then the fields of that version. Topics come first in
+/// all of them, so the oldest layout reads every one.
 fn subscribed_topics(subscription: &[u8]) -> Option<Vec<Box<str>>> {
     let (_version, fields) = subscription.split_first_chunk::<2>()?;
     let parsed = ConsumerProtocolSubscription::decode(&mut Reader::new(fields), 0).ok()?;

@@ -27,8 +27,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Whether offsets may be committed in the name of this member and generation. A commit without either comes from
-    /// an administrator or from a consumer that assigns itself, and needs an empty group.
+    /// Whether offsets may be committed in the name of this member and generation. A commit without either
+    /// comes from an administrator or from a consumer that assigns itself, and needs an empty group.
     pub(crate) fn validate_commit(
         &self,
         member_id: &str,

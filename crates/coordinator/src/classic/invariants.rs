@@ -1,4 +1,4 @@
-//! What always holds for a classic group, checked after every step of a test.
+//! The invariants of a classic group, checked after every step of a test.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

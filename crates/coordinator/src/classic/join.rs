@@ -13,8 +13,8 @@ use crate::step::RequestContext;
 use crate::timer::Guards;
 use crate::turn::Turn;
 
-/// From this version on a member that brings no id is told one and must join again with it (KIP-394), so that joins
-/// whose answer got lost do not leave members behind that nobody is.
+/// From this version on a member that brings no id is told one and must join again with it (KIP-394), so that
+/// joins whose answer got lost do not leave members behind that nobody is.
 const MEMBER_ID_REQUIRED_FROM: i16 = 4;
 
 /// A JoinGroup request, read into what the group keeps.
@@ -120,7 +120,8 @@ impl ClassicGroup {
             GroupState::Empty => {
                 turn.answer_join(join.parked, join_error(join.member_id, ErrorCode::UNKNOWN_MEMBER_ID));
             }
-            // A leader joins anew in a stable group when it wants a rebalance, as when its topics have changed.
+            // A leader joins anew in a stable group when it wants a rebalance, as when its topics have
+            // changed.
             _ => self.resubscribe_and_rebalance(turn, join),
         }
     }
@@ -165,8 +166,8 @@ impl ClassicGroup {
         let known = self.members.get(member_id);
         match self.state {
             GroupState::Empty => true,
-            // Those who wait are counted, not those who are known: where the limit was lowered below the group's size,
-            // the last to join again are left out.
+            // Those who wait are counted, not those who are known: where the limit was lowered below the
+            // group's size, the last to join again are left out.
             GroupState::PreparingRebalance => {
                 known.is_some_and(Member::is_awaiting_join) || self.parked_joins < size_max
             }
@@ -176,8 +177,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Answers a join with the present generation. Only the leader learns who is in the group, and in a stable
-    /// group nobody does: there is nothing to assign.
+    /// Answers a join with the present generation. Only the leader learns who is in the group, and in a
+    /// stable group nobody does: there is nothing to assign.
     pub(super) fn answer_joined(&self, turn: &mut Turn<'_>, member_id: &str, parked: Parked) {
         let assigns = self.state == GroupState::CompletingRebalance && self.is_leader(member_id);
         let members = if assigns { self.joined_members() } else { Vec::new() };

@@ -82,8 +82,8 @@ impl Member {
         self.parked_join.is_some()
     }
 
-    /// Whether silence is no sign of death: a member that waits for an answer cannot heartbeat. A new one can, in
-    /// effect, die while it waits, because its id is not known to it yet.
+    /// Whether silence is no sign of death: a member that waits for an answer cannot heartbeat. A new one
+    /// can, in effect, die while it waits, because its id is not known to it yet.
     pub(crate) fn is_excused(&self) -> bool {
         !self.is_new && (self.parked_join.is_some() || self.parked_sync.is_some())
     }

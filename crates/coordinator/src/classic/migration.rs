@@ -57,8 +57,8 @@ impl ClassicGroup {
         })
     }
 
-    /// The group gives way to a consumer group. Whoever waits for an answer is told that the group rebalances, and joins
-    /// again there.
+    /// The group gives way to a consumer group. Whoever waits for an answer is told that the group
+    /// rebalances, and joins again there.
     pub(crate) fn give_way(&mut self, turn: &mut Turn<'_>) {
         let member_ids: Vec<Arc<str>> = self.members.keys().cloned().collect();
         for member_id in member_ids {
@@ -70,8 +70,8 @@ impl ClassicGroup {
         self.withdraw_assignment(turn, ErrorCode::REBALANCE_IN_PROGRESS);
     }
 
-    /// The classic group of members that leave a consumer group. `assignment` gives the bytes for a member id and the version of its
-    /// subscription.
+    /// The classic group of members that leave a consumer group. `assignment` gives the bytes for a member id
+    /// and the version of its subscription.
     pub(crate) fn migrated(
         id: Arc<str>,
         generation: i32,

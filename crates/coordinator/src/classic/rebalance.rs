@@ -22,7 +22,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Ends the join phase if nobody is missing. The first rebalance of an empty group waits for its delay in any case.
+    /// Ends the join phase if nobody is missing. The first rebalance of an empty group waits for its delay in
+    /// any case.
     pub(super) fn complete_join_if_all_joined(&mut self, turn: &mut Turn<'_>) {
         let is_preparing = self.state == GroupState::PreparingRebalance;
         if is_preparing && self.initial_delay.is_none() && self.all_members_joined() {
@@ -78,8 +79,8 @@ impl ClassicGroup {
         turn.schedule(&mut self.join_timer, delay_ms, &self.id, || Guards::Join);
     }
 
-    /// Ends the join phase with those who joined. Dynamic members who did not are out; static ones keep their place
-    /// until their session ends.
+    /// Ends the join phase with those who joined. Dynamic members who did not are out; static ones keep their
+    /// place until their session ends.
     pub(super) fn complete_join(&mut self, turn: &mut Turn<'_>) {
         self.join_timer = None;
         self.remove_absent_members();
@@ -105,8 +106,8 @@ impl ClassicGroup {
         }
     }
 
-    /// All members, in the order in which they are answered: a leader that was first could begin the next rebalance before the others have
-    /// asked for their assignments.
+    /// All members, in the order in which they are answered: a leader that was first could begin the next
+    /// rebalance before the others have asked for their assignments.
     pub(super) fn leader_last(&self) -> Vec<Arc<str>> {
         let (mut leader, mut others): (Vec<_>, Vec<_>) =
             self.members.keys().cloned().partition(|member_id| self.is_leader(member_id));
@@ -198,7 +199,8 @@ impl ClassicGroup {
         }
     }
 
-    /// The write that made this group failed: the join that caused it is answered with the error, if it still waits.
+    /// The write that made this group failed: the join that caused it is answered with the error, if it still
+    /// waits.
     pub(crate) fn fail_creation(&mut self, turn: &mut Turn<'_>, request: RequestId, error: ErrorCode) {
         let waiting = self
             .members

@@ -1,5 +1,5 @@
-//! Static members: a restart that brings the same instance id takes over the place of the member before it, without a
-//! rebalance where that changes nothing for the others (KIP-345, KIP-814).
+//! Static members: a restart that brings the same instance id takes over the place of the member before it,
+//! without a rebalance where that changes nothing for the others (KIP-345, KIP-814).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,8 +14,8 @@ use super::sync::sync_error;
 use crate::step::{Completion, RequestId};
 use crate::turn::Turn;
 
-/// From this version on a leader that comes back can be told that there is nothing to assign (KIP-814). Before, it is
-/// told that its old self still leads, so that it does not try.
+/// From this version on a leader that comes back can be told that there is nothing to assign (KIP-814).
+/// Before, it is told that its old self still leads, so that it does not try.
 const SKIP_ASSIGNMENT_FROM: i16 = 9;
 
 /// A replacement that waits for its record to be committed, with what undoes it.
@@ -98,8 +98,8 @@ impl ClassicGroup {
         self.hear_from(turn, new_id);
     }
 
-    /// The replacement could not be committed: the old member has its place back, unless a rebalance has answered the
-    /// new one meanwhile.
+    /// The replacement could not be committed: the old member has its place back, unless a rebalance has
+    /// answered the new one meanwhile.
     pub(crate) fn revert_replacement(
         &mut self,
         turn: &mut Turn<'_>,

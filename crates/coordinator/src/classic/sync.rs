@@ -102,8 +102,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Whether the leader still waits with this sync. A generation would not tell: a group that was deleted and made
-    /// anew counts from the start.
+    /// Whether the leader still waits with this sync. A generation would not tell: a group that was deleted
+    /// and made anew counts from the start.
     fn awaits_assignment(&self, request: RequestId) -> bool {
         let leader = self.leader.as_ref().and_then(|leader| self.members.get(leader));
         leader.and_then(|leader| leader.parked_sync).is_some_and(|parked| parked.request == request)

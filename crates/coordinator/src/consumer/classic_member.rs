@@ -1,7 +1,8 @@
 //! Members that use the classic protocol in a consumer group.
 //!
-//! They see a classic group whose generation is their own epoch: JoinGroup takes them one step towards their target,
-//! SyncGroup tells what they may read, and Heartbeat sends them to join again whenever there is another step.
+//! They see a classic group whose generation is their own epoch: JoinGroup takes them one step towards their
+//! target, SyncGroup tells what they may read, and Heartbeat sends them to join again whenever there is
+//! another step.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -200,7 +201,8 @@ impl ConsumerGroup {
         }
     }
 
-    /// Handles a Heartbeat. The error REBALANCE_IN_PROGRESS sends the member to join again; it counts as heard of.
+    /// Handles a Heartbeat. The error REBALANCE_IN_PROGRESS sends the member to join again; it counts as
+    /// heard of.
     pub(crate) fn heartbeat_classic(&self, request: &HeartbeatRequest<'_>) -> Result<(), Refusal> {
         let instance_id = request.group_instance_id.as_deref();
         let member = self.classic_member(&request.member_id, instance_id, request.generation_id)?;

@@ -1,7 +1,9 @@
-//! Consumer groups out of classic groups, and the reverse, while their members go on reading (KIP-848, online migration).
+//! Consumer groups out of classic groups, and the reverse, while their members go on reading (KIP-848, online
+//! migration).
 //!
-//! An upgrade happens when a member of the newer protocol joins a classic consumer group, a downgrade when the last one leaves. The
-//! epoch goes on from the generation and the reverse, so members notice that there is something new.
+//! An upgrade happens when a member of the newer protocol joins a classic consumer group, a downgrade when
+//! the last one leaves. The epoch goes on from the generation and the reverse, so members notice that there
+//! is something new.
 
 use std::sync::Arc;
 
@@ -83,7 +85,8 @@ impl<'g> Draft<'g> {
     /// The classic group of the same members.
     pub(super) fn downgrade(mut self, surroundings: &Surroundings<'_>, rebalances: bool) -> Downgrade {
         let members = self.state.members.values().filter_map(|member| downgraded(member)).collect();
-        // Members that have to join again read what they have until then, and nobody else may get it meanwhile.
+        // Members that have to join again read what they have until then, and nobody else may get it
+        // meanwhile.
         let assigned = |member_id: &str| {
             let held = self.state.members.get(member_id).filter(|_| rebalances);
             held.map_or_else(|| self.state.target(member_id), |member| Arc::new(member.held_partitions()))
@@ -152,8 +155,8 @@ fn upgraded(
     Ok((upgraded, assigned))
 }
 
-/// What a classic member was assigned. `None` if it cannot be read, an error if an assignor of the members' own wrote more than the
-/// coordinator could give back.
+/// What a classic member was assigned. `None` if it cannot be read, an error if an assignor of the members'
+/// own wrote more than the coordinator could give back.
 fn assigned(assignment: &[u8], cluster: &ClusterView) -> Option<Result<Partitions, Refusal>> {
     if assignment.is_empty() {
         return Some(Ok(Partitions::new()));

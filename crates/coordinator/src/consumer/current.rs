@@ -15,8 +15,8 @@ use crate::assignor::Partitions;
 pub(super) type Owned<'o> = Option<&'o Partitions>;
 
 impl Draft<'_> {
-    /// Takes a member one step closer to its target, and writes where it is now. With `has_resubscribed`, what the member no
-    /// longer subscribes to is taken away at once.
+    /// Takes a member one step closer to its target, and writes where it is now. With `has_resubscribed`,
+    /// what the member no longer subscribes to is taken away at once.
     pub(super) fn reconcile(
         &mut self,
         surroundings: &Surroundings<'_>,
@@ -86,7 +86,8 @@ impl Step<'_> {
         Err(Refusal::FencedEpoch { known: epoch, given: self.member.epoch })
     }
 
-    /// Whether the member has any of these partitions still. A member that does not say what it owns has them all.
+    /// Whether the member has any of these partitions still. A member that does not say what it owns has them
+    /// all.
     fn still_owns(&self, partitions: &EpochedPartitions) -> bool {
         let Some(owned) = self.owned else { return true };
         owned.iter().any(|(topic, owned)| {
@@ -114,8 +115,8 @@ impl Step<'_> {
         next
     }
 
-    /// First everything is given up that is not in the target; only then comes what is new, and the next epoch. `epoch` is where
-    /// the member stays if it has something to give up.
+    /// First everything is given up that is not in the target; only then comes what is new, and the next
+    /// epoch. `epoch` is where the member stays if it has something to give up.
     fn advance(&self, epoch: i32) -> Member {
         let (kept, left) = self.split_assigned();
         let mut next = Member { previous_epoch: self.member.epoch, ..self.member.clone() };

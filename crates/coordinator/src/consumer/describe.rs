@@ -1,4 +1,4 @@
-//! What ConsumerGroupDescribe and ListGroups say about a consumer group.
+//! A consumer group as ConsumerGroupDescribe and ListGroups show it.
 
 use klamm_protocol::messages::consumer_group_describe_response::{
     Assignment, DescribedGroup, Member as DescribedMember, TopicPartitions,

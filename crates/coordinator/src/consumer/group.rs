@@ -54,8 +54,9 @@ pub(crate) struct ConsumerGroup {
     pub(super) state: State,
     /// Of every member, while the shard is active.
     pub(super) deadlines: BTreeMap<Arc<str>, Deadlines>,
-    /// Up to which change of the cluster, and in which epoch, the group's topics were compared with the cluster's. The epoch
-    /// may be one that never came to be, because its record was not written: then it does not count.
+    /// Up to which change of the cluster, and in which epoch, the group's topics were compared with the
+    /// cluster's. The epoch may be one that never came to be, because its record was not written: then it
+    /// does not count.
     checked: Option<(u64, i32)>,
 }
 
@@ -105,8 +106,8 @@ impl ConsumerGroup {
         self.checked = Some((changes, epoch));
     }
 
-    /// A record of this group is in the log: the deadlines follow it. `session_timeout_ms` is for members that have none
-    /// of their own.
+    /// A record of this group is in the log: the deadlines follow it. `session_timeout_ms` is for members
+    /// that have none of their own.
     pub(crate) fn follow(&mut self, turn: &mut Turn<'_>, key: &GroupKey<'_>, session_timeout_ms: i64) {
         match key {
             GroupKey::ConsumerGroupMemberMetadata(key)
@@ -155,7 +156,8 @@ impl ConsumerGroup {
         }
     }
 
-    /// A classic member was told to join again. It has its rebalance timeout for it, from the first time it is told.
+    /// A classic member was told to join again. It has its rebalance timeout for it, from the first time it
+    /// is told.
     pub(crate) fn await_rejoin(&mut self, turn: &mut Turn<'_>, member_id: &str) {
         let Some(member) = self.state.members.get(member_id) else { return };
         let deadlines = self.deadlines.entry(Arc::clone(&member.id)).or_default();

@@ -83,9 +83,9 @@ fn validate_join(request: &ConsumerGroupHeartbeatRequest<'_>) -> Result<(), Refu
 }
 
 impl Draft<'_> {
-    /// Handles a heartbeat of a member that is in the group or joins it. `needs_check` says that the cluster's topics may have
-    /// changed; `may_see` which topics the member may know of, `None` while a look-up for regular expressions is under way;
-    /// `random` makes the id of a member that brings none.
+    /// Handles a heartbeat of a member that is in the group or joins it. `needs_check` says that the
+    /// cluster's topics may have changed; `may_see` which topics the member may know of, `None` while a
+    /// look-up for regular expressions is under way; `random` makes the id of a member that brings none.
     pub(crate) fn heartbeat(
         mut self,
         surroundings: &mut Surroundings<'_>,
@@ -196,8 +196,8 @@ impl Draft<'_> {
         Ok(Resubscription { names_changed, regex, assignor_changed: preferred(self) != preferred_before })
     }
 
-    /// The assignment is told when it has changed, and to a member that says everything about itself: it may have lost
-    /// an answer.
+    /// The assignment is told when it has changed, and to a member that says everything about itself: it may
+    /// have lost an answer.
     fn answer(
         &self,
         surroundings: &Surroundings<'_>,
@@ -221,8 +221,8 @@ impl Draft<'_> {
 }
 
 impl Resubscription {
-    /// Whether the group has to be assigned anew. A regular expression whose topics are not known yet can wait: there will be
-    /// another change when they are.
+    /// Whether the group has to be assigned anew. A regular expression whose topics are not known yet can
+    /// wait: there will be another change when they are.
     fn needs_assignment(self) -> bool {
         self.names_changed || self.regex.has_changed && self.regex.is_resolved || self.assignor_changed
     }
@@ -232,8 +232,8 @@ impl Resubscription {
     }
 }
 
-/// A member may be one epoch behind if it owns nothing but what it was assigned: the answer that told it of the new one
-/// was lost.
+/// A member may be one epoch behind if it owns nothing but what it was assigned: the answer that told it of
+/// the new one was lost.
 fn check_epoch(member: &Member, given: i32, owned: Option<&Partitions>) -> Result<(), Refusal> {
     let has_lost_answer = given == member.previous_epoch && owned.is_some_and(|owned| covers(member, owned));
     if given == JOINING_EPOCH || given == member.epoch || (given < member.epoch && has_lost_answer) {
@@ -249,7 +249,8 @@ fn covers(member: &Member, owned: &Partitions) -> bool {
     })
 }
 
-/// What the member said before, and what this request changes of it. A member that speaks this protocol is none of the classic one.
+/// What the member said before, and what this request changes of it. A member that speaks this protocol is
+/// none of the classic one.
 fn updated(
     old: &Subscription,
     context: &RequestContext<'_>,

@@ -1,4 +1,4 @@
-//! What always holds for a consumer group, checked after every step of a test.
+//! The invariants of a consumer group, checked after every step of a test.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

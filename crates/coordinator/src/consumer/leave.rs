@@ -58,8 +58,8 @@ impl Draft<'_> {
         }
     }
 
-    /// A static member keeps its place until its session ends. Whoever comes in its place counts as having had the
-    /// partitions all along.
+    /// A static member keeps its place until its session ends. Whoever comes in its place counts as having
+    /// had the partitions all along.
     fn let_go_for_a_while(mut self, member: &Member) -> Vec<CoordinatorRecord<'static>> {
         let mut away = Member { epoch: AWAY_EPOCH, revoking: EpochedPartitions::new(), ..member.clone() };
         away.assigned

@@ -15,7 +15,8 @@ const COMMIT_KNOWS_EPOCHS_FROM: i16 = 9;
 pub(crate) enum CommitRight {
     /// Every partition.
     All,
-    /// The member has gone on to a later epoch than the commit is from: partitions that it has had since then.
+    /// The member has gone on to a later epoch than the commit is from: partitions that it has had since
+    /// then.
     HeldSince { member: Arc<Member>, epoch: i32 },
 }
 
@@ -34,8 +35,8 @@ fn stale(member: &Member) -> ErrorCode {
 }
 
 impl ConsumerGroup {
-    /// What may be committed in the name of this member and epoch. A commit without either comes from an administrator or from a
-    /// consumer that assigns itself, and needs an empty group.
+    /// What may be committed in the name of this member and epoch. A commit without either comes from an
+    /// administrator or from a consumer that assigns itself, and needs an empty group.
     pub(crate) fn admit_commit(
         &self,
         member_id: &str,

@@ -1,4 +1,5 @@
-//! Subscriptions by regular expression: the topics that match are looked up now and then, and kept in the log.
+//! Subscriptions by regular expression: the topics that match are looked up now and then, and kept in the
+//! log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,7 +30,8 @@ pub(super) struct RegexChange {
 }
 
 impl Draft<'_> {
-    /// Follows a member's change from one regular expression to another. The member's own record is written already.
+    /// Follows a member's change from one regular expression to another. The member's own record is written
+    /// already.
     pub(super) fn change_regex(&mut self, old: &str, new: &str) -> Result<RegexChange, Refusal> {
         if old == new {
             return Ok(RegexChange::default());
@@ -45,8 +47,8 @@ impl Draft<'_> {
         Ok(RegexChange { has_changed: true, is_resolved, is_new })
     }
 
-    /// Looks up the topics of all regular expressions, if it is time to. `may_see` says which topics the member may know
-    /// of.
+    /// Looks up the topics of all regular expressions, if it is time to. `may_see` says which topics the
+    /// member may know of.
     pub(super) fn refresh_regexes(
         &self,
         surroundings: &Surroundings<'_>,

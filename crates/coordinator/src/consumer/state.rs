@@ -1,4 +1,4 @@
-//! What the log says about a consumer group.
+//! The state of a consumer group, replayed from the log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What the members of a group want, counted: joins and leaves change the counts, and nobody has to walk over all members.
+//! Counts of a group's subscriptions. Joins and leaves update them, so that no step walks over all members.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -72,7 +72,8 @@ impl Draft<'_> {
 /// Names and a regular expression.
 type Wanted = (Arc<BTreeSet<Arc<str>>>, Arc<str>);
 
-/// The topics of members that were looked at. Most members of a group subscribe to the same, so most share one set.
+/// The topics of members that were looked at. Most members of a group subscribe to the same, so most share
+/// one set.
 #[derive(Default)]
 struct SubscribedTopics(BTreeMap<Wanted, Arc<BTreeSet<Uuid>>>);
 

@@ -40,7 +40,8 @@ pub(crate) struct CommitCheck {
 }
 
 impl CommitCheck {
-    /// The records of a commit, and the answer for when they are committed. The records borrow from the request.
+    /// The records of a commit, and the answer for when they are committed. The records borrow from the
+    /// request.
     pub(crate) fn commit<'a>(
         &self,
         request: &'a OffsetCommitRequest<'_>,

@@ -87,8 +87,8 @@ impl Tombstones {
 }
 
 impl Offsets {
-    /// Deletes the expired offsets of a group, until the slice is full. True when the group then has none, those of
-    /// open transactions included.
+    /// Deletes the expired offsets of a group, until the slice is full. True when the group then has none,
+    /// those of open transactions included.
     pub(crate) fn expire(
         &self,
         group_id: &str,
@@ -111,8 +111,8 @@ impl Offsets {
         all_expired
     }
 
-    /// Deletes a group's offsets of topics that are no more, until the slice is full. Offsets of a topic of the same
-    /// name and another id stay.
+    /// Deletes a group's offsets of topics that are no more, until the slice is full. Offsets of a topic of
+    /// the same name and another id stay.
     pub(crate) fn forget_topics(
         &self,
         group_id: &str,

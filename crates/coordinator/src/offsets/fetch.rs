@@ -10,8 +10,9 @@ use super::store::CommittedOffset;
 use super::transactions::Offsets;
 
 impl Offsets {
-    /// The offsets that `request` asks for: those it names, or all there are if it names none. With `require_stable`, a
-    /// partition that an open transaction will decide about is answered with UNSTABLE_OFFSET_COMMIT.
+    /// The offsets that `request` asks for: those it names, or all there are if it names none. With
+    /// `require_stable`, a partition that an open transaction will decide about is answered with
+    /// UNSTABLE_OFFSET_COMMIT.
     pub(crate) fn fetch(
         &self,
         request: &OffsetFetchRequestGroup<'_>,

@@ -1,4 +1,4 @@
-//! What happens by itself: sessions and phases end, answers are given up, offsets expire.
+//! Timers: sessions and rebalance phases end, requests time out, offsets expire.
 
 use std::sync::Arc;
 
@@ -13,8 +13,8 @@ use crate::timer::{DueEntry, Guards};
 use crate::turn::Turn;
 
 impl Shard {
-    /// When [`Shard::on_timer`] is to be called next, if ever. It may turn out that there was nothing to do: deadlines
-    /// that moved away are noticed only when their old time comes.
+    /// When [`Shard::on_timer`] is to be called next, if ever. It may turn out that there was nothing to do:
+    /// deadlines that moved away are noticed only when their old time comes.
     #[must_use]
     pub fn next_deadline_ms(&self) -> Option<i64> {
         if self.phase != Phase::Active {
@@ -104,8 +104,8 @@ impl Shard {
         }
     }
 
-    /// Goes on with the first scan. It stays the first until nothing of it is left, so that a slice whose append fails
-    /// can come back.
+    /// Goes on with the first scan. It stays the first until nothing of it is left, so that a slice whose
+    /// append fails can come back.
     fn scan_slice(&mut self, now: Moment) -> Step<'static> {
         let Some(mut scan) = self.scans.pop_front() else { return Step::default() };
         if scan.remaining.is_empty() {

@@ -26,8 +26,8 @@ use crate::turn::Turn;
 const JOINING_EPOCH: i32 = 0;
 
 impl Shard {
-    /// ConsumerGroupHeartbeat 0–1. `may_see` says which topics the member may know of, for regular expressions. `random` becomes the
-    /// id of a member that brings none.
+    /// ConsumerGroupHeartbeat 0–1. `may_see` says which topics the member may know of, for regular
+    /// expressions. `random` becomes the id of a member that brings none.
     pub fn consumer_group_heartbeat(
         &mut self,
         context: &RequestContext<'_>,
@@ -326,7 +326,8 @@ impl Shard {
         }
     }
 
-    /// What has to happen as soon as records are in the log, before they are committed. Returns what remains to wait for.
+    /// What has to happen as soon as records are in the log, before they are committed. Returns what remains
+    /// to wait for.
     pub(super) fn take_effect(&mut self, completion: Completion, now: Moment) -> Completion {
         match completion {
             Completion::JoinedConsumerGroup { group_id, member_id, answer } => {

@@ -1,4 +1,4 @@
-//! The shard and its log: what was appended, what is committed, and what is replayed.
+//! The shard and its log: appends, commits and replay.
 
 use std::sync::Arc;
 
@@ -21,8 +21,8 @@ use crate::turn::Turn;
 const NO_PRODUCER_ID: i64 = -1;
 
 impl Shard {
-    /// The write of the last step is in the log, its first record at `base_offset`. What it says counts from now on; the
-    /// answers come when it is committed.
+    /// The write of the last step is in the log, its first record at `base_offset`. What it says counts from
+    /// now on; the answers come when it is committed.
     pub fn appended(&mut self, mut write: Write<'_>, base_offset: i64, now: Moment) {
         if let Completion::Transactional { batch, answer } = write.completion {
             write.completion = Completion::Nothing;
@@ -152,8 +152,8 @@ impl Shard {
         }
     }
 
-    /// Replays one record as it lies in the log. Records of kinds unknown here are left alone: a newer broker wrote
-    /// them.
+    /// Replays one record as it lies in the log. Records of kinds unknown here are left alone: a newer broker
+    /// wrote them.
     ///
     /// # Errors
     /// If the key or the value of a known kind cannot be read.
@@ -216,7 +216,8 @@ impl Shard {
         }
     }
 
-    /// A transaction marker is in the log at `record_offset`: the producer's pending offsets count, or are dropped.
+    /// A transaction marker is in the log at `record_offset`: the producer's pending offsets count, or are
+    /// dropped.
     pub fn replay_marker(&mut self, record_offset: i64, producer_id: i64, is_commit: bool) {
         self.written_end = self.written_end.max(record_offset + 1);
         self.offsets.end_transaction(producer_id, is_commit);
@@ -250,8 +251,8 @@ impl Shard {
         }
     }
 
-    /// Whether a record may begin a group of another kind under this id. A group that only holds offsets has no record of
-    /// its own, and gives way.
+    /// Whether a record may begin a group of another kind under this id. A group that only holds offsets has
+    /// no record of its own, and gives way.
     pub(super) fn may_begin(&self, group_id: &str) -> bool {
         match self.groups.get(group_id) {
             None => true,

@@ -23,7 +23,8 @@ const LEAVE_NAMES_MEMBERS_FROM: i16 = 3;
 const SYNC_NAMES_PROTOCOL_FROM: i16 = 5;
 
 impl Shard {
-    /// JoinGroup 0–9. The answer may take until the rebalance timeout. `random` becomes part of a new member's id.
+    /// JoinGroup 0–9. The answer may take until the rebalance timeout. `random` becomes part of a new
+    /// member's id.
     pub fn join_group(
         &mut self,
         context: &RequestContext<'_>,

@@ -1,4 +1,4 @@
-//! What is measured of a shard. All of it is the live state, committed or not.
+//! A shard's metrics. All of it is the live state, committed or not.
 
 use super::{Group, Phase, Shard};
 use crate::classic::GroupState;
@@ -18,8 +18,8 @@ impl Shard {
         })
     }
 
-    /// Calls `visit` with group, topic, partition and offset of each committed offset, in that order, until it returns
-    /// false.
+    /// Calls `visit` with group, topic, partition and offset of each committed offset, in that order, until
+    /// it returns false.
     pub fn visit_committed_offsets(&self, mut visit: impl FnMut(&str, &str, i32, i64) -> bool) {
         let mut groups: Vec<&str> = self.groups.keys().map(|id| &**id).collect();
         groups.sort_unstable();

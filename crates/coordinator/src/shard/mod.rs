@@ -3,19 +3,19 @@
 //! # How it is driven
 //! The caller serialises all inputs (a lock will do) and, after every input:
 //! 1. sends [`Step::answers`](crate::Step::answers);
-//! 2. appends [`Step::write`](crate::Step::write), if there is one, and reports the outcome with [`Shard::appended`] or
-//!    [`Shard::append_failed`] **before any other input**: records are applied to the state when they are in the log,
-//!    and no decision is made in between;
-//! 3. tells it with [`Shard::committed`] when the partition's high watermark passes new records, and sends the answers
-//!    that come out;
+//! 2. appends [`Step::write`](crate::Step::write), if there is one, and reports the outcome with
+//!    [`Shard::appended`] or [`Shard::append_failed`] **before any other input**: records are applied to the
+//!    state when they are in the log, and no decision is made in between;
+//! 3. tells it with [`Shard::committed`] when the partition's high watermark passes new records, and sends
+//!    the answers that come out;
 //! 4. arranges to call [`Shard::on_timer`] at [`Shard::next_deadline_ms`], which may have moved.
 //!
 //! # What it promises
 //! - Every request is answered once, by this step or a later one.
-//! - An answer that tells of records leaves only when they are committed. What is read (OffsetFetch) counts as told: if
-//!   anything is written and not yet committed, the answer waits for it.
-//! - A shard that replays the log has the same offsets, and the same groups as of their last record, as the shard that
-//!   wrote it.
+//! - An answer that tells of records leaves only when they are committed. What is read (OffsetFetch) counts
+//!   as told: if anything is written and not yet committed, the answer waits for it.
+//! - A shard that replays the log has the same offsets, and the same groups as of their last record, as the
+//!   shard that wrote it.
 
 mod clock;
 mod consumer;
@@ -162,21 +162,21 @@ impl Shard {
         self.settings = settings;
     }
 
-    /// The cluster's metadata is `image` now; `delta` lies between it and the image before. A shard that was told of none yet
-    /// takes the first for all there is to know.
+    /// The cluster's metadata is `image` now; `delta` lies between it and the image before. A shard that was
+    /// told of none yet takes the first for all there is to know.
     pub fn follow_metadata(&mut self, image: Arc<MetadataImage>, delta: &MetadataDelta) {
         self.cluster.follow(image, delta);
     }
 
-    /// This broker became the partition's leader and begins to replay it. Until it has, requests are answered with
-    /// COORDINATOR_LOAD_IN_PROGRESS.
+    /// This broker became the partition's leader and begins to replay it. Until it has, requests are answered
+    /// with COORDINATOR_LOAD_IN_PROGRESS.
     pub fn start_loading(&mut self) {
         debug_assert_eq!(self.phase, Phase::Inactive, "a shard is unloaded before it is loaded again");
         self.phase = Phase::Loading;
     }
 
-    /// Everything below `end_offset`, the log's end, has been replayed and is committed: the shard coordinates from now
-    /// on.
+    /// Everything below `end_offset`, the log's end, has been replayed and is committed: the shard
+    /// coordinates from now on.
     pub fn finish_loading(&mut self, end_offset: i64, now: Moment) {
         self.phase = Phase::Active;
         self.written_end = end_offset;
@@ -204,8 +204,8 @@ impl Shard {
         }
     }
 
-    /// This broker is no longer the partition's leader: the state is dropped, and everybody who waits is sent to look
-    /// for the new coordinator. Outcomes of earlier appends need not be reported any more.
+    /// This broker is no longer the partition's leader: the state is dropped, and everybody who waits is sent
+    /// to look for the new coordinator. Outcomes of earlier appends need not be reported any more.
     #[must_use]
     pub fn unload(&mut self, now: Moment) -> Vec<Answer> {
         let emptied = std::mem::replace(self, Self::new(self.settings.clone()));

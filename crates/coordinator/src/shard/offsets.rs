@@ -15,8 +15,8 @@ use crate::turn::Turn;
 const COMMIT_NOT_FOUND_FROM: i16 = 9;
 
 impl Shard {
-    /// OffsetCommit 2–10. The caller has left out unknown topics and partitions, and gives both name and id of every
-    /// topic whatever the version. The records borrow from the request.
+    /// OffsetCommit 2–10. The caller has left out unknown topics and partitions, and gives both name and id
+    /// of every topic whatever the version. The records borrow from the request.
     pub fn offset_commit<'a>(
         &mut self,
         context: &RequestContext<'_>,
@@ -73,8 +73,8 @@ impl Shard {
         }
     }
 
-    /// OffsetFetch 1–10, for one of its groups. The caller gives both name and id of every topic it knows them of, and
-    /// fills in the ids that the answer lacks.
+    /// OffsetFetch 1–10, for one of its groups. The caller gives both name and id of every topic it knows
+    /// them of, and fills in the ids that the answer lacks.
     pub fn offset_fetch(
         &mut self,
         context: &RequestContext<'_>,

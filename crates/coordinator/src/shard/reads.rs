@@ -1,4 +1,4 @@
-//! What administrators ask: ListGroups and DescribeGroups. They see the live state, committed or not.
+//! Reads for administrators: ListGroups and DescribeGroups. They see the live state, committed or not.
 
 use std::borrow::Cow;
 
@@ -13,8 +13,8 @@ use super::{Group, Shard};
 const DESCRIBE_NOT_FOUND_FROM: i16 = 6;
 
 impl Shard {
-    /// ListGroups 0–5: the groups of this shard that pass both filters, by id. Filters know no case; an empty one
-    /// passes everything. A shard that is not active has no groups.
+    /// ListGroups 0–5: the groups of this shard that pass both filters, by id. Filters know no case; an empty
+    /// one passes everything. A shard that is not active has no groups.
     ///
     /// # Errors
     /// COORDINATOR_LOAD_IN_PROGRESS while the shard loads; that then is the answer to the whole request.

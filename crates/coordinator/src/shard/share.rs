@@ -176,8 +176,8 @@ impl Shard {
         }
     }
 
-    /// What has to be deleted of a share group with the share coordinators before DeleteGroups may delete the group. Groups
-    /// of other kinds have nothing there.
+    /// What has to be deleted of a share group with the share coordinators before DeleteGroups may delete the
+    /// group. Groups of other kinds have nothing there.
     pub fn end_share_group(&mut self, context: &RequestContext<'_>, group_id: &str) -> Step<'static> {
         let nothing = || ShareStateEnd { group_id: group_id.into(), partitions: Partitions::new() };
         let ended = match self.groups.get(group_id) {

@@ -20,7 +20,8 @@ use crate::turn::Turn;
 const JOINING_EPOCH: i32 = 0;
 
 impl Shard {
-    /// StreamsGroupHeartbeat 0–1. The answer brings the internal topics that have to be created for the application.
+    /// StreamsGroupHeartbeat 0–1. The answer brings the internal topics that have to be created for the
+    /// application.
     pub fn streams_group_heartbeat(
         &mut self,
         context: &RequestContext<'_>,
@@ -114,7 +115,8 @@ impl Shard {
         Ok(self.write_and_answer(Step::default(), records, answer, context.now))
     }
 
-    /// A deadline of a streams group has come: that of a member, or the group has waited long enough for more members.
+    /// A deadline of a streams group has come: that of a member, or the group has waited long enough for more
+    /// members.
     pub(super) fn on_streams_timer(&mut self, entry: &DueEntry, now: Moment) -> Step<'static> {
         let mut turn = Turn::new(now, &self.settings, &mut self.timers);
         let Some(Group::Streams(group)) = self.groups.get_mut(&entry.key.group_id) else {

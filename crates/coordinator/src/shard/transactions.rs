@@ -39,9 +39,9 @@ pub struct EndMarker {
 const KIP_1319_FROM: i16 = 6;
 
 impl Shard {
-    /// TxnOffsetCommit 0–6 of a producer, as the OffsetCommit that it resembles. The offsets count when the marker of the
-    /// producer's transaction says so. The caller has left out unknown topics and partitions, and gives both name and id
-    /// of every topic.
+    /// TxnOffsetCommit 0–6 of a producer, as the OffsetCommit that it resembles. The offsets count when the
+    /// marker of the producer's transaction says so. The caller has left out unknown topics and partitions,
+    /// and gives both name and id of every topic.
     pub fn txn_offset_commit<'a>(
         &mut self,
         context: &RequestContext<'_>,

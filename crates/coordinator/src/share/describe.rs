@@ -1,4 +1,4 @@
-//! What ShareGroupDescribe, ListGroups and DescribeShareGroupOffsets learn of a share group.
+//! A share group as ShareGroupDescribe, ListGroups and DescribeShareGroupOffsets show it.
 
 use std::sync::Arc;
 

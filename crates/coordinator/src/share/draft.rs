@@ -44,8 +44,8 @@ impl ShareRefusal {
     }
 }
 
-/// A group with the records that a decision has come to so far. Each is applied as it is written, so that what follows
-/// sees it; the group itself stays as it is until they are in the log.
+/// A group with the records that a decision has come to so far. Each is applied as it is written, so that
+/// what follows sees it; the group itself stays as it is until they are in the log.
 pub(crate) struct Draft<'g> {
     pub(super) group_id: &'g str,
     pub(super) state: Cow<'g, State>,

@@ -17,8 +17,9 @@ pub(crate) struct ShareGroup {
     pub(super) state: State,
     /// The session of every member, while the shard is active.
     sessions: BTreeMap<Arc<str>, Option<Timer>>,
-    /// Up to which change of the cluster, and in which epoch, the group's topics were compared with the cluster's. The epoch
-    /// may be one that never came to be, because its record was not written: then it does not count.
+    /// Up to which change of the cluster, and in which epoch, the group's topics were compared with the
+    /// cluster's. The epoch may be one that never came to be, because its record was not written: then it
+    /// does not count.
     checked: Option<(u64, i32)>,
     /// Since when states are being initialised, as far as this coordinator knows.
     starting_since_ms: Option<i64>,

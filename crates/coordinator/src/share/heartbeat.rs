@@ -51,8 +51,8 @@ pub(crate) fn validate(request: &ShareGroupHeartbeatRequest<'_>) -> Result<(), S
 }
 
 impl Draft<'_> {
-    /// Handles a heartbeat of a member that is in the group or joins it. `needs_check` says that the cluster's topics may
-    /// have changed; `is_starting` that states are being initialised and not overdue.
+    /// Handles a heartbeat of a member that is in the group or joins it. `needs_check` says that the
+    /// cluster's topics may have changed; `is_starting` that states are being initialised and not overdue.
     pub(crate) fn heartbeat(
         mut self,
         cluster: &mut ClusterView,
@@ -95,7 +95,8 @@ impl Draft<'_> {
         }
     }
 
-    /// Whether partitions that somebody subscribes to could be assigned and are not, or are assigned and may not be.
+    /// Whether partitions that somebody subscribes to could be assigned and are not, or are assigned and may
+    /// not be.
     fn has_unassigned_partitions(&self) -> bool {
         if self.state.members.is_empty() || self.state.assignment_epoch < self.state.epoch {
             return false;
@@ -136,8 +137,8 @@ impl Draft<'_> {
         }
     }
 
-    /// Has the states initialised of all partitions that are subscribed to and have none, even if that is under way: it
-    /// takes too long.
+    /// Has the states initialised of all partitions that are subscribed to and have none, even if that is
+    /// under way: it takes too long.
     fn start_all(&mut self, cluster: &ClusterView) -> Option<ShareStateStart> {
         let known = self.partitions();
         self.start_partitions(cluster, |topic_id, partition| has(&known.initialized, topic_id, partition))
@@ -169,7 +170,8 @@ impl Draft<'_> {
         }
         let known = self.partitions();
         let partitions = starting.iter().flat_map(|(topic_id, (_, partitions))| {
-            // The group consumes the topic already: what was written to its new partitions meanwhile belongs to it.
+            // The group consumes the topic already: what was written to its new partitions meanwhile belongs
+            // to it.
             let start_offset = if known.initialized.contains_key(topic_id) { 0 } else { BY_SETTING };
             partitions.iter().map(move |partition| StartingPartition {
                 topic_id: *topic_id,
@@ -182,7 +184,8 @@ impl Draft<'_> {
         Some(ShareStateStart { group_id: self.group_id.into(), state_epoch: self.state.epoch, partitions })
     }
 
-    /// The assignment is told when it has changed, and to a member that says what it subscribes to: it may have lost an answer.
+    /// The assignment is told when it has changed, and to a member that says what it subscribes to: it may
+    /// have lost an answer.
     fn answer(
         &self,
         request: &ShareGroupHeartbeatRequest<'_>,

@@ -1,4 +1,4 @@
-//! Where a share group begins: initialising, altering and deleting the states of its partitions.
+//! A share group's start offsets: initialising, altering and deleting the states of its partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -75,7 +75,8 @@ impl Draft<'_> {
         Ok((answers, ShareStateStart { group_id, state_epoch, partitions }, self.records))
     }
 
-    /// DeleteShareGroupOffsets, first half: these topics' states are to be deleted. Returns the answers for topics without any.
+    /// DeleteShareGroupOffsets, first half: these topics' states are to be deleted. Returns the answers for
+    /// topics without any.
     pub(crate) fn end_topics(mut self, cluster: &ClusterView, names: &[&str]) -> Result<Ended, ShareRefusal> {
         self.refuse_members()?;
         let known = self.partitions();

@@ -1,4 +1,4 @@
-//! What the log says about a share group.
+//! The state of a share group, replayed from the log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

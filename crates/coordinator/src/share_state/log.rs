@@ -1,4 +1,4 @@
-//! The shard and its log: what was appended, what is committed, and what is replayed.
+//! The shard and its log: appends, commits and replay.
 
 use std::sync::Arc;
 

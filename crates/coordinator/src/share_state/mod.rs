@@ -1,5 +1,5 @@
-//! The machine of one partition of `__share_group_state`: what share groups have done with the records of
-//! the topics that they consume (KIP-932).
+//! The machine of one partition of `__share_group_state`, which stores the delivery state of share groups
+//! (KIP-932).
 //!
 //! # How it is driven
 //! As the [`Shard`](crate::Shard) of groups is: after every input the caller sends the answers, appends the
@@ -120,8 +120,8 @@ impl ShareStateShard {
         self.phase == Phase::Loading
     }
 
-    /// Everything below `end_offset`, the log's end, has been replayed and is committed: the shard coordinates
-    /// from now on.
+    /// Everything below `end_offset`, the log's end, has been replayed and is committed: the shard
+    /// coordinates from now on.
     pub fn finish_loading(&mut self, end_offset: i64, now: Moment) {
         self.phase = Phase::Active;
         self.written_end = end_offset;

@@ -1,4 +1,4 @@
-//! What leaders of partitions and group coordinators ask for.
+//! Requests of partition leaders and group coordinators.
 
 use klamm_protocol::ErrorCode;
 

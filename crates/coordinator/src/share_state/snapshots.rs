@@ -1,7 +1,7 @@
-//! What happens by itself: answers are given up, topics go, and old snapshots are written anew.
+//! Timers: requests time out, states of deleted topics are removed, and old snapshots are rewritten.
 //!
-//! The log is not compacted: it is deleted up to the oldest snapshot that counts. A share partition that
-//! nobody consumes would hold all later ones up, so it gets a new snapshot now and then.
+//! The log is not compacted: it is deleted up to the oldest snapshot that counts. An idle share partition
+//! would hold all later ones up, so it gets a new snapshot periodically.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What is kept of one share partition.
+//! The stored state of one share partition.
 
 use klamm_protocol::Uuid;
 

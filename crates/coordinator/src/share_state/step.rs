@@ -1,4 +1,4 @@
-//! What comes out of a share state shard.
+//! The outputs of a share state shard.
 
 use klamm_protocol::ErrorCode;
 

@@ -10,8 +10,8 @@ use super::state::State;
 use crate::assignor::TaskId;
 
 impl Draft<'_> {
-    /// Takes a member one step closer to its target, and writes where it is now. `owned` is what it says it has, if it
-    /// does.
+    /// Takes a member one step closer to its target, and writes where it is now. `owned` is what it says it
+    /// has, if it does.
     pub(super) fn reconcile(&mut self, member_id: &str, owned: Option<&Tasks>) -> Result<(), Refusal> {
         let Some(member) = self.state.members.get(member_id) else { return Ok(()) };
         if member.has_reached(self.state.assignment_epoch) {
@@ -50,13 +50,14 @@ impl Step<'_> {
         }
     }
 
-    /// Whether the member has any of these tasks still. A member that does not say what it has may have them all.
+    /// Whether the member has any of these tasks still. A member that does not say what it has may have them
+    /// all.
     fn still_owns(&self, tasks: &HeldTasks) -> bool {
         self.owned.is_none_or(|owned| tasks.has_any(owned))
     }
 
-    /// First everything is given up that is not in the target; only then comes what is new, and the next epoch. `epoch` is
-    /// where the member stays if it has something to give up.
+    /// First everything is given up that is not in the target; only then comes what is new, and the next
+    /// epoch. `epoch` is where the member stays if it has something to give up.
     fn advance(&self, epoch: i32) -> Member {
         let revoking = self.superfluous();
         let mut next = Member {
@@ -95,8 +96,8 @@ impl Step<'_> {
         }
     }
 
-    /// What the member keeps, and what it gets by a change of roles that nobody else has a part in. A copy that is to be run
-    /// stays a copy until the task is free.
+    /// What the member keeps, and what it gets by a change of roles that nobody else has a part in. A copy
+    /// that is to be run stays a copy until the task is free.
     fn kept(&self) -> HeldTasks {
         let had = &self.member.assigned;
         let target = self.target;
@@ -144,7 +145,8 @@ impl Step<'_> {
         has_all
     }
 
-    /// Whether no other member of the process has the task in any role. They would share one folder on its disk.
+    /// Whether no other member of the process has the task in any role. They would share one folder on its
+    /// disk.
     fn is_free_in_process(&self, task: &TaskId) -> bool {
         self.state.companions(self.member).all(|other| !other.runs(task) && !other.has_copy(task))
     }

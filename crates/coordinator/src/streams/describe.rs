@@ -1,4 +1,4 @@
-//! What StreamsGroupDescribe and ListGroups say about a streams group.
+//! A streams group as StreamsGroupDescribe and ListGroups show it.
 
 use std::collections::BTreeMap;
 

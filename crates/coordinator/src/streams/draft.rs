@@ -9,8 +9,8 @@ use super::record;
 use super::state::State;
 use crate::record::CoordinatorRecord;
 
-/// A group with the records that a decision has come to so far. Each is applied as it is written, so that what follows
-/// sees it; the group itself stays as it is until they are in the log.
+/// A group with the records that a decision has come to so far. Each is applied as it is written, so that
+/// what follows sees it; the group itself stays as it is until they are in the log.
 pub(crate) struct Draft<'g> {
     pub(super) group_id: &'g str,
     pub(super) state: Cow<'g, State>,
@@ -78,8 +78,8 @@ impl Draft<'_> {
     }
 }
 
-/// A member may be one epoch behind if it has nothing but what it was assigned: the answer that told it of the new one
-/// was lost.
+/// A member may be one epoch behind if it has nothing but what it was assigned: the answer that told it of
+/// the new one was lost.
 fn check_epoch(member: &Member, given: i32, owned: Option<&Tasks>) -> Result<(), Refusal> {
     let has_lost_answer =
         given == member.previous_epoch && owned.is_some_and(|owned| member.assigned.has_all(owned));

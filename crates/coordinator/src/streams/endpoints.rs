@@ -1,4 +1,5 @@
-//! Where the state of which partitions can be asked for: members that serve queries tell each other through the group.
+//! Endpoints for interactive queries: members learn through the group which of them has the state of a
+//! partition.
 
 use std::sync::Arc;
 

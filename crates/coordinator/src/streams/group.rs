@@ -60,7 +60,8 @@ pub(crate) struct Notes {
     pub(super) member_id: Arc<str>,
     /// Up to which change of the cluster the topics were planned.
     pub(super) changes: u64,
-    /// The group's epoch in which that was. It may be one that never came to be, because its record was not written.
+    /// The group's epoch in which that was. It may be one that never came to be, because its record was not
+    /// written.
     pub(super) epoch: i32,
     pub(super) plan: Arc<TopicPlan>,
     pub(super) offsets: Option<TaskOffsets>,
@@ -152,7 +153,8 @@ impl StreamsGroup {
         self.offsets.get(member_id)
     }
 
-    /// The plan for the topology's topics, and their hash. Both are computed anew when the cluster's topics may have changed.
+    /// The plan for the topology's topics, and their hash. Both are computed anew when the cluster's topics
+    /// may have changed.
     pub(super) fn plan_topics(
         &self,
         topology: &Topology,

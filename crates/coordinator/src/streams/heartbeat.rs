@@ -43,7 +43,8 @@ pub(crate) struct Beat {
 }
 
 impl StreamsGroup {
-    /// Handles a heartbeat of a member that is in the group or joins it. `records` make room for a group that is new.
+    /// Handles a heartbeat of a member that is in the group or joins it. `records` make room for a group that
+    /// is new.
     pub(crate) fn heartbeat(
         &self,
         records: Vec<CoordinatorRecord<'static>>,
@@ -156,7 +157,8 @@ impl Draft<'_> {
             || old.process_id != new.process_id
     }
 
-    /// The group's topology. The first member brings it; whoever comes later must have the same, or an older one.
+    /// The group's topology. The first member brings it; whoever comes later must have the same, or an older
+    /// one.
     fn adopt_topology(&mut self, given: Option<&request::Topology<'_>>) -> Result<Arc<Topology>, Refusal> {
         let given = given.map(topology::from_request).transpose()?;
         match (&self.state.topology, given) {

@@ -1,4 +1,4 @@
-//! What always holds for a streams group, checked after every step of a test.
+//! The invariants of a streams group, checked after every step of a test.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -34,8 +34,8 @@ impl Draft<'_> {
         }
     }
 
-    /// A static member keeps its place until its session ends. Whoever comes in its place counts as having had the tasks
-    /// all along.
+    /// A static member keeps its place until its session ends. Whoever comes in its place counts as having
+    /// had the tasks all along.
     fn let_go_for_a_while(mut self, member: &Member) -> Vec<CoordinatorRecord<'static>> {
         let mut away = Member { epoch: AWAY_EPOCH, revoking: HeldTasks::default(), ..member.clone() };
         away.assigned.active.values_mut().for_each(|epoch| *epoch = 0);

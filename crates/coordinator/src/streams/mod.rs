@@ -1,11 +1,12 @@
-//! Streams groups: the instances of one Kafka Streams application, to which the coordinator assigns tasks (KIP-1071).
+//! Streams groups: the instances of one Kafka Streams application, to which the coordinator assigns tasks
+//! (KIP-1071).
 //!
-//! The first member brings the application's topology. Its topics decide how many tasks there are (`topics`); those that
-//! are the application's own are created when they are missing. Epochs, drafts and deadlines work as in consumer groups: a
-//! member gives up what it has to, takes over what is free, and has then reached the assignment's epoch.
+//! The first member brings the application's topology. Its topics decide how many tasks there are (`topics`).
+//! Missing internal topics are created. Epochs, drafts and deadlines work as in consumer groups: a member
+//! gives up what it has to, takes over what is free, and has then reached the assignment's epoch.
 //!
-//! What a task computes lies on the disk of the process that runs it. So a task runs once in the group, and a process has it
-//! once, to run it or to keep a copy.
+//! A task's state lies on the disk of the process that runs it. So a task runs once in the group, and a
+//! process has it once, to run it or to keep a copy.
 
 mod current;
 mod describe;

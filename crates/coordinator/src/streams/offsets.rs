@@ -1,4 +1,5 @@
-//! Offsets of streams groups: which ones members may commit and fetch, and how far they say their copies of state are.
+//! Offsets of streams groups: which ones members may commit and fetch, and how far they say their copies of
+//! state are.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,7 +29,8 @@ pub(crate) struct TaskOffsets {
 pub(crate) enum CommitRight {
     /// Every partition.
     All,
-    /// The member has gone on to a later epoch than the commit is from: partitions of tasks that it has run since then.
+    /// The member has gone on to a later epoch than the commit is from: partitions of tasks that it has run
+    /// since then.
     RunSince { member: Arc<Member>, topology: Option<Arc<Topology>>, epoch: i32 },
 }
 
@@ -51,8 +53,8 @@ impl CommitRight {
 }
 
 impl StreamsGroup {
-    /// What may be committed in the name of this member and epoch. A commit without either comes from an administrator, and
-    /// needs an empty group.
+    /// What may be committed in the name of this member and epoch. A commit without either comes from an
+    /// administrator, and needs an empty group.
     pub(crate) fn admit_commit(
         &self,
         member_id: &str,
@@ -86,7 +88,8 @@ impl StreamsGroup {
         if member.epoch == epoch { Ok(()) } else { Err(ErrorCode::STALE_MEMBER_EPOCH) }
     }
 
-    /// What a member says of its copies of state, if it says anything new. A list that it leaves out has not changed.
+    /// What a member says of its copies of state, if it says anything new. A list that it leaves out has not
+    /// changed.
     pub(super) fn offsets_after(
         &self,
         request: &StreamsGroupHeartbeatRequest<'_>,

@@ -1,4 +1,4 @@
-//! What is wrong with a heartbeat before any group is looked at.
+//! Validation of a heartbeat, before its group is looked up.
 
 use klamm_protocol::messages::StreamsGroupHeartbeatRequest;
 use klamm_protocol::messages::streams_group_heartbeat_request::{TaskIds, Topology};

@@ -1,4 +1,4 @@
-//! What the log says about a streams group.
+//! The state of a streams group, replayed from the log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What a member is told beside its tasks: why it has none, or what it should do.
+//! Status codes of a heartbeat response: why a member has no tasks, or what it should do.
 
 use klamm_protocol::messages::streams_group_heartbeat_response as response;
 

@@ -12,7 +12,8 @@ use crate::assignor::{TaskGroup, TaskRunner};
 use crate::consumer::Surroundings;
 
 impl Draft<'_> {
-    /// Computes the target assignment of the present epoch, unless it is there. False if the last one is too young.
+    /// Computes the target assignment of the present epoch, unless it is there. False if the last one is too
+    /// young.
     pub(super) fn assign_if_due(
         &mut self,
         group: &StreamsGroup,

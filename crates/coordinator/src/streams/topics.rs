@@ -1,9 +1,9 @@
-//! What a topology needs of the cluster's topics: whether its sources are there and fit together, how many partitions its
-//! internal topics must have, and which of them are missing.
+//! A topology's topics: whether its sources exist and are co-partitioned, how many partitions its internal
+//! topics need, and which are missing.
 //!
-//! A repartition topic has the partitions that the application asks for, or as many as the largest source of the subtopology
-//! that writes it. Topics that are read together (copartitioned) need the same number. A changelog has as many as
-//! its subtopology has tasks.
+//! A repartition topic has the partitions that the application asks for, or as many as the largest source of
+//! the subtopology that writes it. Topics that are read together (copartitioned) need the same number. A
+//! changelog has as many as its subtopology has tasks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -139,8 +139,8 @@ impl<'t> Planner<'t> {
         existing.or_else(|| self.decided.get(topic).copied())
     }
 
-    /// The partitions of the topics that data is repartitioned through. Such a topic can depend on another, so this goes on for
-    /// as long as it finds anything.
+    /// The partitions of the topics that data is repartitioned through. Such a topic can depend on another,
+    /// so this goes on for as long as it finds anything.
     fn repartition_counts(&self) -> Result<BTreeMap<&'t str, i32>, Obstacle> {
         let subtopologies = &self.topology.subtopologies;
         let repartitioned = || subtopologies.iter().flat_map(|it| &it.repartition_source_topics);

@@ -1,4 +1,5 @@
-//! What a streams application computes, as its first member describes it: subtopologies with the topics they read and write.
+//! A streams application's topology as its first member sends it: subtopologies with the topics they read and
+//! write.
 
 use std::borrow::Cow;
 
@@ -67,7 +68,8 @@ pub(super) fn is_same(left: &Topology, right: &Topology) -> bool {
         && left.subtopologies.iter().all(is_in_right)
 }
 
-/// The topics that a subtopology reads: those of others, and those that the application repartitions its data through.
+/// The topics that a subtopology reads: those of others, and those that the application repartitions its data
+/// through.
 pub(super) fn sources<'t>(subtopology: &'t Subtopology<'_>) -> impl Iterator<Item = &'t str> {
     let repartitioned = subtopology.repartition_source_topics.iter().map(|topic| &*topic.name);
     subtopology.source_topics.iter().map(|topic| &**topic).chain(repartitioned)

@@ -1,4 +1,4 @@
-//! What happens by itself: markers are sent again, transactions time out, unused ids expire.
+//! Timers: markers are sent again, transactions time out, unused ids expire.
 
 use std::sync::Arc;
 

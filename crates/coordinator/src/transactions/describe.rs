@@ -1,4 +1,4 @@
-//! What is told of transactions: DescribeTransactions and ListTransactions.
+//! DescribeTransactions and ListTransactions.
 
 use klamm_protocol::ErrorCode;
 

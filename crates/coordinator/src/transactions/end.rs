@@ -1,7 +1,7 @@
 //! EndTxn, and transactions that are ended because their producer is gone.
 //!
-//! From transaction version 2 on the end of each transaction raises the producer's epoch. Its old epoch then means that
-//! an answer was lost, and the present one that another transaction ends.
+//! From transaction version 2 on the end of each transaction raises the producer's epoch. Its old epoch then
+//! means that an answer was lost, and the present one that another transaction ends.
 
 use klamm_protocol::ErrorCode;
 
@@ -98,7 +98,8 @@ impl TransactionShard {
                     false => Err(ErrorCode::INVALID_TXN_STATE),
                 }
             }
-            // An abort without partitions raises the epoch all the same: what is under way may not arrive later.
+            // An abort without partitions raises the epoch all the same: what is under way may not arrive
+            // later.
             state if state != TransactionState::Ongoing && ending.is_commit => {
                 Err(ErrorCode::INVALID_TXN_STATE)
             }

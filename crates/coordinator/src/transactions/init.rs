@@ -1,4 +1,4 @@
-//! InitProducerId with a transactional id: a producer takes the id over, and whoever had it is fenced.
+//! InitProducerId with a transactional id: a producer takes the id over, and the previous producer is fenced.
 
 use std::sync::Arc;
 
@@ -11,7 +11,8 @@ use crate::moment::Moment;
 use crate::step::RequestContext;
 
 impl TransactionShard {
-    /// Whether the next `init_producer_id` or `end_transaction` of this id may need a producer id that nobody has.
+    /// Whether the next `init_producer_id` or `end_transaction` of this id may need a producer id that nobody
+    /// has.
     #[must_use]
     pub fn wants_producer_id(&self, transactional_id: &str) -> bool {
         let entry = self.transactions.get(transactional_id);

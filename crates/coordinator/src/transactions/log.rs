@@ -1,4 +1,4 @@
-//! The shard and its log: what was appended, what is committed, and what is replayed.
+//! The shard and its log: appends, commits and replay.
 
 use std::sync::Arc;
 
@@ -95,8 +95,8 @@ impl TransactionShard {
         TransactionStep { answers: Vec::new(), write }
     }
 
-    /// The same for a change that a producer's request makes, in the transaction version that it speaks. The records of
-    /// version 0 have no place for newer ones.
+    /// The same for a change that a producer's request makes, in the transaction version that it speaks. The
+    /// records of version 0 have no place for newer ones.
     pub(super) fn change_for_client(
         &mut self,
         context: &RequestContext<'_>,
@@ -138,8 +138,8 @@ impl TransactionShard {
         Some(TransactionWrite { records, changes, answer })
     }
 
-    /// Replays one record as it lies in the log. Records of unknown kinds and versions are left alone, as Kafka does: they
-    /// are what an upgrade that was taken back has left.
+    /// Replays one record as it lies in the log. Records of unknown kinds and versions are left alone, as
+    /// Kafka does: they are what an upgrade that was taken back has left.
     ///
     /// # Errors
     /// If the key or the value of a known kind cannot be read.

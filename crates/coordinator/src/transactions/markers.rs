@@ -1,4 +1,4 @@
-//! The markers that end transactions: handed to whoever sends them, until each partition has its own.
+//! The markers that end transactions. They are handed to the driver until each partition has its marker.
 
 use klamm_protocol::ErrorCode;
 
@@ -10,8 +10,8 @@ use crate::bounds::{MARKERS_TAKEN_MAX, TRANSACTION_RETRY_MS};
 use crate::step::RequestContext;
 
 impl TransactionShard {
-    /// Answers when there are markers to send. Only one sends them: an earlier call that still waits is answered with
-    /// NOT_COORDINATOR.
+    /// Answers when there are markers to send. Only one sends them: an earlier call that still waits is
+    /// answered with NOT_COORDINATOR.
     pub fn take_markers(&mut self, context: &RequestContext<'_>) -> TransactionStep {
         if let Some(error) = self.unavailable() {
             return TransactionStep::answer(context.request, TransactionResponse::Markers(Err(error)));
@@ -53,7 +53,8 @@ impl TransactionShard {
         Some(TransactionAnswer { request, response })
     }
 
-    /// Markers were sent. Transactions that have all of theirs are complete; what others lack is sent again later.
+    /// Markers were sent. Transactions that have all of theirs are complete; what others lack is sent again
+    /// later.
     pub fn markers_written(
         &mut self,
         context: &RequestContext<'_>,

@@ -1,21 +1,21 @@
 //! The machine of one partition of `__transaction_state`: all transactional ids that are coordinated there.
 //!
 //! # How it is driven
-//! As the [`Shard`](crate::Shard) of groups is: after every input the caller sends the answers, appends the write and
-//! reports its outcome with [`appended`](TransactionShard::appended) or
+//! As the [`Shard`](crate::Shard) of groups is: after every input the caller sends the answers, appends the
+//! write and reports its outcome with [`appended`](TransactionShard::appended) or
 //! [`append_failed`](TransactionShard::append_failed) before any other input, tells it of commits with
 //! [`committed`](TransactionShard::committed), and calls [`on_timer`](TransactionShard::on_timer) at
 //! [`next_deadline_ms`](TransactionShard::next_deadline_ms).
 //!
-//! Beside that somebody sends the markers: [`take_markers`](TransactionShard::take_markers) is answered when there are
-//! any, and their outcome goes back with [`markers_written`](TransactionShard::markers_written).
+//! The driver also sends the markers: [`take_markers`](TransactionShard::take_markers) is answered when there
+//! are any, and their outcome goes back with [`markers_written`](TransactionShard::markers_written).
 //!
 //! # What it promises
 //! - Every request is answered once, by this step or a later one.
-//! - A change counts when its record is committed. Until then the transactional id is busy, and all other calls about it
-//!   are answered with CONCURRENT_TRANSACTIONS.
-//! - A transaction whose end is committed gets its markers: they are tried until each partition has one, by this shard or
-//!   by one that replays its log.
+//! - A change counts when its record is committed. Until then the transactional id is busy, and all other
+//!   calls about it are answered with CONCURRENT_TRANSACTIONS.
+//! - A transaction whose end is committed gets its markers: they are tried until each partition has one, by
+//!   this shard or by one that replays its log.
 //! - A producer whose id was given to another one changes nothing any more.
 
 mod clock;
@@ -96,8 +96,8 @@ enum Busy {
     No,
     /// Its record is not committed yet.
     Writing,
-    /// The change has no place in the records of this transaction version. Like Kafka, the id takes no other one, but
-    /// only until its transaction would time out.
+    /// The change has no place in the records of this transaction version. Like Kafka, the id takes no other
+    /// one, but only until its transaction would time out.
     Refused {
         until_ms: i64,
     },
@@ -167,8 +167,8 @@ impl TransactionShard {
         self.phase == Phase::Loading
     }
 
-    /// Everything below `end_offset`, the log's end, has been replayed and is committed: the shard coordinates from now
-    /// on, and goes on with the transactions that were decided and not completed.
+    /// Everything below `end_offset`, the log's end, has been replayed and is committed: the shard
+    /// coordinates from now on, and goes on with the transactions that were decided and not completed.
     pub fn finish_loading(&mut self, end_offset: i64, now: Moment) {
         self.phase = Phase::Active;
         self.written_end = end_offset;
@@ -179,8 +179,8 @@ impl TransactionShard {
         self.agenda = decided.map(|(id, _)| (now.monotonic_ms, Arc::clone(id))).collect();
     }
 
-    /// This broker is no longer the partition's leader: the state is dropped, and everybody who waits is sent to look
-    /// for the new coordinator.
+    /// This broker is no longer the partition's leader: the state is dropped, and everybody who waits is sent
+    /// to look for the new coordinator.
     #[must_use]
     pub fn unload(&mut self) -> Vec<TransactionAnswer> {
         let emptied = std::mem::replace(self, Self::new(self.settings.clone()));

@@ -9,8 +9,8 @@ use crate::moment::Moment;
 use crate::step::RequestContext;
 
 impl TransactionShard {
-    /// Makes partitions part of the producer's transaction, and begins one where there is none. `client_version` is the
-    /// transaction version that the request shows.
+    /// Makes partitions part of the producer's transaction, and begins one where there is none.
+    /// `client_version` is the transaction version that the request shows.
     pub fn add_partitions<'p>(
         &mut self,
         context: &RequestContext<'_>,

@@ -1,4 +1,4 @@
-//! What an operator may set about transactions.
+//! Settings of transactions.
 
 /// The settings of one shard, under the names Kafka gives them (dots as underscores, units last).
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -9,7 +9,8 @@ pub struct TransactionSettings {
     pub transaction_two_phase_commit_enable: bool,
     /// `transactional.id.expiration.ms`: an id that was not used for this long is forgotten.
     pub transactional_id_expiration_ms: i64,
-    /// `transaction.abort.timed.out.transaction.cleanup.interval.ms`: how often timed-out transactions are looked for.
+    /// `transaction.abort.timed.out.transaction.cleanup.interval.ms`: how often timed-out transactions are
+    /// looked for.
     pub transaction_abort_timed_out_interval_ms: i64,
     /// `transaction.remove.expired.transaction.cleanup.interval.ms`: how often expired ids are looked for.
     pub transaction_remove_expired_interval_ms: i64,

@@ -1,4 +1,4 @@
-//! What goes into a transaction shard, and what comes out of it.
+//! The inputs and outputs of a transaction shard.
 
 use std::sync::Arc;
 
@@ -32,7 +32,8 @@ pub struct InitTransactionalProducer<'a> {
     pub keep_prepared: bool,
     /// The producer id and epoch of a producer that goes on after an error.
     pub expected: Option<(i64, i16)>,
-    /// A producer id that nobody has, where [`wants_producer_id`](super::TransactionShard::wants_producer_id) says so.
+    /// A producer id that nobody has, where [`wants_producer_id`](super::TransactionShard::wants_producer_id)
+    /// says so.
     pub unused_producer_id: Option<i64>,
 }
 
@@ -109,7 +110,8 @@ pub struct TransactionStep {
     /// May leave at once.
     pub answers: Vec<TransactionAnswer>,
     /// Must be appended before the next input, and handed back with
-    /// [`appended`](super::TransactionShard::appended) or [`append_failed`](super::TransactionShard::append_failed).
+    /// [`appended`](super::TransactionShard::appended) or
+    /// [`append_failed`](super::TransactionShard::append_failed).
     pub write: Option<TransactionWrite>,
 }
 

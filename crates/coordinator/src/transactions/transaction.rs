@@ -157,8 +157,8 @@ impl Transaction {
             || (producer_id == self.previous_producer_id && is_exhausted(producer_epoch))
     }
 
-    /// The producer begins anew with the next epoch. `expected` is the epoch of one that goes on after an error; if its
-    /// last call was answered and the answer was lost, it gets the same again.
+    /// The producer begins anew with the next epoch. `expected` is the epoch of one that goes on after an
+    /// error; if its last call was answered and the answer was lost, it gets the same again.
     pub(super) fn initialized(
         &self,
         timeout_ms: i32,
@@ -233,7 +233,8 @@ impl Transaction {
         next
     }
 
-    /// The producer is fenced in a way that old clients notice: its epoch is over before the markers are written.
+    /// The producer is fenced in a way that old clients notice: its epoch is over before the markers are
+    /// written.
     pub(super) fn fenced(&self) -> Self {
         let producer_epoch = self.producer_epoch.saturating_add(1);
         Self { producer_epoch, last_producer_epoch: NO_PRODUCER_EPOCH, ..self.clone() }

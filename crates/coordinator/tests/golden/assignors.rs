@@ -36,7 +36,8 @@ pub(crate) fn compare(assign: impl Fn(&Subscribers) -> Vec<Partitions>, table: &
         let subscribers = subscribers(&row);
         let assigned = assign(&subscribers);
         let is_right = if row["any_order"] == true {
-            // Kafka's own result depends on the order of its hash maps. What all orders have in common is compared.
+            // Kafka's own result depends on the order of its hash maps. What all orders have in common is
+            // compared.
             (row["counts"].is_null() || counts(&assigned) == numbers(&row["counts"]))
                 && kept(&subscribers, &assigned) >= number(&row["kept_min"])
         } else {

@@ -1,6 +1,7 @@
 //! Tables of what Apache Kafka's own classes decide, decided again here.
 //!
-//! `tables/KIND/NAME.jsonl` has one case a line. `GOLDEN_DIR` names another folder to read instead of `tables`.
+//! `tables/KIND/NAME.jsonl` has one case a line. `GOLDEN_DIR` names another folder to read instead of
+//! `tables`.
 
 mod assignors;
 mod regex;

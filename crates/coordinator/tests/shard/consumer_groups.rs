@@ -1,8 +1,10 @@
-//! Consumer groups whose members do anything in any order, over a log that fails, lags and forgets what was not committed.
+//! Consumer groups whose members do anything in any order, over a log that fails, lags and forgets what was
+//! not committed.
 //!
-//! Members of both protocols are in the group. Checked all the while: the shard's invariants; that no two members of the group
-//! read the same partition, by what they themselves were told; that a shard that replays the log has the same group as the one that
-//! wrote it; and that the members come to rest with all partitions read when they are left alone.
+//! Members of both protocols are in the group. Checked all the while: the shard's invariants; that no two
+//! members of the group read the same partition, by what they themselves were told; that a shard that replays
+//! the log has the same group as the one that wrote it; and that the members come to rest with all partitions
+//! read when they are left alone.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,7 +25,8 @@ use crate::driver::{Driver, Event};
 
 const GROUP: &str = "g";
 const SESSION_MS: i64 = 10_000;
-/// Instance ids of the members; the last two are both the same instance. Members from here on speak the classic protocol.
+/// Instance ids of the members; the last two are both the same instance. Members from here on speak the
+/// classic protocol.
 const INSTANCES: [Option<&str>; 6] = [None, None, Some("i"), Some("i"), None, None];
 const FIRST_CLASSIC: usize = 4;
 /// Replaying the whole log takes far longer than a step.
@@ -409,8 +412,8 @@ impl World {
         topics.collect()
     }
 
-    /// Nobody reads what another member of the group reads. Those whose time is up do not count: they have yet to learn
-    /// of it. Nor do those who wait for an answer: what they were told may be old.
+    /// Nobody reads what another member of the group reads. Those whose time is up do not count: they have
+    /// yet to learn of it. Nor do those who wait for an answer: what they were told may be old.
     fn check_readers(&self) {
         let group = self.driver.shard.describe_consumer_group(GROUP);
         let mut read = BTreeMap::new();

@@ -1,13 +1,15 @@
 //! Whole flows as scripts: what members and administrators do, and all that comes of it.
 //!
-//! Each file in `flows/` is a script. A line that begins with `>` is a command, one with `#` a remark; the lines below a
-//! command are what it leads to: answers (`r4` is the fourth request of the script) and records. `KLAMM_BLESS=1` writes
-//! the files anew with what happens now; read the difference before you keep it.
+//! Each file in `flows/` is a script. A line that begins with `>` is a command, one with `#` a remark; the
+//! lines below a command are what it leads to: answers (`r4` is the fourth request of the script) and
+//! records. `KLAMM_BLESS=1` writes the files anew with what happens now; read the difference before you keep
+//! it.
 //!
-//! Commands: `settings key=value…`, `join`, `sync`, `heartbeat`, `leave`, `commit`, `fetch`, `offset-delete`, `delete`,
-//! `list`, `describe`, `advance ms`, `set-clock ms` of the wall clock forward or back, `topics-deleted`, `hold` and `release` commits, `commit-one` record, `fail ERROR` the
-//! next append, `restart` with what is in the log, `resign`. Members are named by a handle such as `a`, whose id is `a.1` for the
-//! first id it was given; `join a` joins with the id last given to it, `join a new` with none.
+//! Commands: `settings key=value…`, `join`, `sync`, `heartbeat`, `leave`, `commit`, `fetch`, `offset-delete`,
+//! `delete`, `list`, `describe`, `advance ms`, `set-clock ms` of the wall clock forward or back,
+//! `topics-deleted`, `hold` and `release` commits, `commit-one` record, `fail ERROR` the next append,
+//! `restart` with what is in the log, `resign`. Members are named by a handle such as `a`, whose id is `a.1`
+//! for the first id it was given; `join a` joins with the id last given to it, `join a new` with none.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

@@ -1,9 +1,9 @@
 //! Members that do anything in any order, over a log that fails, lags and forgets what was not committed.
 //!
-//! Checked all the while: the shard's invariants; that no request is answered twice, and none is forgotten; that a
-//! generation has one leader, and that a member is given what the leader of its own generation gave it; that
-//! generations only rise; that a committed offset is never lost and never goes back, whatever is replayed; and that a
-//! shard that replays the log stands where the one that wrote it stands.
+//! Checked all the while: the shard's invariants; that no request is answered twice, and none is forgotten;
+//! that a generation has one leader, and that a member is given what the leader of its own generation gave
+//! it; that generations only rise; that a committed offset is never lost and never goes back, whatever is
+//! replayed; and that a shard that replays the log stands where the one that wrote it stands.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,5 @@
-//! Share groups as a broker drives them: heartbeats, and the states that are initialised and deleted for them.
+//! Share groups as a broker drives them: heartbeats, and the states that are initialised and deleted for
+//! them.
 
 use klamm_coordinator::assignor::Partitions;
 use klamm_coordinator::{

@@ -1,8 +1,9 @@
-//! Streams groups whose members do anything in any order, over a log that fails, lags and forgets what was not committed.
+//! Streams groups whose members do anything in any order, over a log that fails, lags and forgets what was
+//! not committed.
 //!
-//! Checked all the while: the shard's invariants; that no task runs twice, by what the members themselves were told; that a
-//! shard that replays the log has the same group as the one that wrote it; and that the members come to rest with all
-//! tasks running when they are left alone.
+//! Checked all the while: the shard's invariants; that no task runs twice, by what the members themselves
+//! were told; that a shard that replays the log has the same group as the one that wrote it; and that the
+//! members come to rest with all tasks running when they are left alone.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -238,8 +239,8 @@ impl World {
         }
     }
 
-    /// No member runs what another one runs. Those whose time is up do not count: they have yet to learn of it. Nor do those
-    /// who wait for an answer: what they were told may be old.
+    /// No member runs what another one runs. Those whose time is up do not count: they have yet to learn of
+    /// it. Nor do those who wait for an answer: what they were told may be old.
     fn check_runners(&self) {
         let group = self.driver.shard.describe_streams_group(GROUP);
         let mut running = BTreeMap::new();

@@ -1,4 +1,5 @@
-//! A certificate authority for development. Its name is fixed, so its key alone is enough to issue further certificates.
+//! A certificate authority for development. Its name is fixed, so its key alone is enough to issue further
+//! certificates.
 
 use std::time::{Duration, SystemTime};
 
@@ -36,7 +37,8 @@ impl Authority {
         Ok(self.params.self_signed(&self.key)?.pem())
     }
 
-    /// Returns a new key followed by its certificate, in PEM. Only a certificate with hosts may be a server's.
+    /// Returns a new key followed by its certificate, in PEM. Only a certificate with hosts may be a
+    /// server's.
     pub(super) fn issue(&self, name: &str, hosts: &[String], days: u32) -> Result<String, Error> {
         let mut params = params(name, hosts, days)?;
         params.is_ca = IsCa::ExplicitNoCa;

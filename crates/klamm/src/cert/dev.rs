@@ -1,4 +1,5 @@
-//! `klamm cert dev`: an authority, a certificate for the nodes, certificates for clients, and the settings that name them.
+//! `klamm cert dev`: an authority, a certificate for the nodes, certificates for clients, and the settings
+//! that name them.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};

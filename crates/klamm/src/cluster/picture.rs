@@ -1,6 +1,7 @@
 //! A cluster at one moment, and what is wrong with it.
 //!
-//! Several requests make one picture, so its parts may be milliseconds apart: what is wrong in it may be over by now.
+//! The picture comes from several requests, so its parts may be milliseconds apart, and a fault in it may be
+//! over already.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,7 +13,8 @@ use klamm_client::{
 
 /// A voter that was not at the leader's end for so long is behind, in milliseconds.
 const VOTER_LAG_MS_MAX: i64 = 10_000;
-/// A voter that has not fetched for so long is behind, in milliseconds: one that lives fetches twice a second where nothing is new.
+/// A voter that has not fetched for so long is behind, in milliseconds: one that lives fetches twice a second
+/// where nothing is new.
 const VOTER_SILENCE_MS_MAX: i64 = 3_000;
 
 /// What brokers tell of their cluster.

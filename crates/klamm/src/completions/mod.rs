@@ -1,5 +1,5 @@
-//! `klamm completions`: scripts that complete klamm's commands and options in a shell, and the names of topics, groups,
-//! brokers and settings, for which they ask `klamm complete-names`.
+//! `klamm completions`: scripts that complete klamm's commands and options in a shell, and the names of
+//! topics, groups, brokers and settings, for which they ask `klamm complete-names`.
 
 mod names;
 

@@ -1,4 +1,4 @@
-//! `klamm complete-names`: what the completion scripts ask for the names of topics, groups, brokers and settings.
+//! `klamm complete-names`: names of topics, groups, brokers and settings for the completion scripts.
 
 use clap::Args;
 use klamm_client::Admin;

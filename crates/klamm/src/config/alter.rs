@@ -1,4 +1,4 @@
-//! Changing settings: what `set` and `delete` have in common.
+//! Changing settings, for both `set` and `delete`.
 
 use klamm_client::{Admin, AlterConfig, ConfigResource};
 
@@ -7,7 +7,8 @@ use crate::config::resource::{describe_change, name_of, warn_of_no_effect};
 use crate::failure::Failure;
 use crate::output::Output;
 
-/// Makes the changes and reports them, and which of them have no effect; with `dry_run` only asks whether they would be accepted.
+/// Makes the changes and reports them, and which of them have no effect; with `dry_run` only asks whether
+/// they would be accepted.
 pub(crate) async fn alter(
     admin: &Admin,
     resource: ConfigResource,

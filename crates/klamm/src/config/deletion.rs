@@ -1,4 +1,4 @@
-//! Deleting a setting that does not exist changes nothing, and a broker says so to nobody: names are checked here.
+//! A broker silently accepts the deletion of an unknown setting, so names are checked here.
 
 use klamm_client::{Admin, ConfigResource};
 use klamm_config::{spelling, table};

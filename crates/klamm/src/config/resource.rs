@@ -1,4 +1,5 @@
-//! Whose settings: a topic's, a broker's, a group's, or those of all brokers; and how changes to them are said.
+//! Whose settings: a topic's, a broker's, a group's, or those of all brokers; and how changes to them are
+//! said.
 
 use clap::Args;
 use klamm_client::{AlterConfig, ConfigChange, ConfigEntry, ConfigResource, ConfigSource, ResourceType};

@@ -1,5 +1,5 @@
-//! `--command-config`: a file of client settings. One file may serve all clients and tools of a project, so most of
-//! what it holds may be for others.
+//! `--command-config`: a file of client settings. One file may serve all clients and tools of a project, so
+//! most of what it holds may be for others.
 
 use std::path::Path;
 
@@ -10,8 +10,8 @@ use klamm_config::{properties, spelling, text};
 use crate::connection::property::{Origin, Properties, Property};
 use crate::failure::{Context, Failure};
 
-/// The file's settings among those that a client knows. Settings of other clients and programs are passed over, with a
-/// warning where no client of Kafka has them; a name that is nearly a known one is an error.
+/// The file's settings among those that a client knows. Settings of other clients and programs are passed
+/// over, with a warning where no client of Kafka has them; a name that is nearly a known one is an error.
 pub(super) fn read(path: &Path, known: &[&str]) -> Result<Properties, Failure> {
     let shown = path.display().to_string();
     let bytes = std::fs::read(path).context(|| format!("cannot read --command-config {shown}"))?;

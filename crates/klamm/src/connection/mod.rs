@@ -37,7 +37,8 @@ const DEFAULT_BOOTSTRAP: &str = "127.0.0.1:9092";
 /// The port of a broker that is named without one.
 const DEFAULT_PORT: u16 = 9092;
 
-/// How long all addresses may refuse before a command says so and ends; a broker that was just started needs less.
+/// How long all addresses may refuse before a command says so and ends; a broker that was just started needs
+/// less.
 const REFUSAL_TIMEOUT_MS: u64 = 1_500;
 
 /// A person waits less long than a server: a quarter of Kafka's defaults, unless file or flags say otherwise.
@@ -81,8 +82,8 @@ impl Connection {
         Ok(config)
     }
 
-    /// In the order in which they are applied, so that the last one of a name counts: our defaults, the file's, those of
-    /// the options, and `--property`.
+    /// In the order in which they are applied, so that the last one of a name counts: our defaults, the
+    /// file's, those of the options, and `--property`.
     fn properties(&self, known: &[&str], options: &[(&str, String)]) -> Result<Properties, Failure> {
         let patience = PATIENCE.iter().filter(|(name, _)| known.contains(name));
         let mut properties: Properties =

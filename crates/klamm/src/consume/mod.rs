@@ -76,8 +76,8 @@ pub(crate) struct Consume {
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Which records")]
 struct RangeArgs {
-    /// Begin at: beginning, end, an offset, -N for the last N, or @TIME with a datetime, ms since 1970 or an age as @2h
-    /// [default: end, and with --until-end beginning]
+    /// Begin at: beginning, end, an offset, -N for the last N, or @TIME with a datetime, ms since 1970 or an
+    /// age as @2h [default: end, and with --until-end beginning]
     #[arg(
         short = 'o',
         long,
@@ -107,12 +107,13 @@ struct RangeArgs {
     #[arg(short, long, value_name = "LIST", value_parser = partition_list, conflicts_with = "group")]
     partitions: Option<Partitions>,
 
-    /// Consume as a member of this group: partitions are shared, offsets committed; --from counts where it has none
+    /// Consume as a member of this group: partitions are shared, offsets committed; --from counts where it
+    /// has none
     #[arg(short, long, value_name = "NAME")]
     group: Option<String>,
 
-    /// Consume as a member of this share group: each record goes to one member, which accepts it when it is printed;
-    /// where the group begins is a setting of the group
+    /// Consume as a member of this share group: each record goes to one member, which accepts it when it is
+    /// printed; where the group begins is a setting of the group
     #[arg(
         long,
         value_name = "GROUP",

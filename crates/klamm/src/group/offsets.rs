@@ -1,4 +1,4 @@
-//! Where a group is, be it a consumer group or a share group.
+//! The offsets of a consumer group or a share group.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! Offsets of a group as lines of a table, `topic,partition,offset`: what Kafka's kafka-consumer-groups exports and reads.
+//! Offsets of a group as lines of `topic,partition,offset`, the format of Kafka's kafka-consumer-groups.
 //! Spreadsheets add a header, a line `sep=,`, quotes, empty cells and empty rows.
 
 use std::collections::BTreeMap;

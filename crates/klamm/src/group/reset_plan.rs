@@ -1,4 +1,5 @@
-//! Where a group's offsets go when they are reset. Pure: what is known about a partition in, its new offset out.
+//! The plan for a reset of a group's offsets. It is a pure function from a partition's known offsets to its
+//! new offset.
 
 /// What the offsets are reset to.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -51,7 +52,8 @@ pub(crate) struct NothingToShift {
     partition: i32,
 }
 
-/// The plan for all partitions, in order of topic and partition. Offsets stay within what the partitions hold.
+/// The plan for all partitions, in order of topic and partition. Offsets stay within what the partitions
+/// hold.
 pub(crate) fn plan(
     target: Target,
     mut partitions: Vec<PartitionState>,

@@ -1,8 +1,8 @@
 //! The command lines of Kafka's own tools, as klamm's: `klamm topic --describe --topic orders` is
-//! `klamm topic describe orders`. Only the words change; what they mean is decided behind it.
+//! `klamm topic describe orders`. Only the arguments are rewritten; the commands interpret them.
 //!
-//! Kafka names the action, the topic and the group by flags, klamm by their place. Flags that klamm has under the same
-//! name, as `--bootstrap-server`, `--partitions` or `--from-beginning`, pass through.
+//! Kafka names the action, the topic and the group by flags, klamm by their place. Flags that klamm has under
+//! the same name, as `--bootstrap-server`, `--partitions` or `--from-beginning`, pass through.
 
 mod config;
 

@@ -1,4 +1,4 @@
-//! What `--verify` finds wrong: shown where it is met, counted for the exit code.
+//! The findings of `--verify`: each is shown at its place and counted for the exit code.
 
 use std::io::{self, IsTerminal};
 use std::path::Path;

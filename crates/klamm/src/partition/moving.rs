@@ -50,7 +50,8 @@ pub(crate) fn moves(current: &Assignment, planned: &Assignment) -> Moves {
     changed.collect()
 }
 
-/// Has the cluster do it, and waits; throttles are off again afterwards, however it ends, which may be that somebody stops the command.
+/// Has the cluster do it, and waits; throttles are off again afterwards, however it ends, which may be that
+/// somebody stops the command.
 pub(crate) async fn carry_out(admin: &Admin, moves: &Moves, throttle: Option<u64>) -> Result<(), Failure> {
     let moved = async {
         begin(admin, moves, throttle).await?;
@@ -77,7 +78,8 @@ fn stopped_early(throttle: Option<u64>) -> Failure {
     ))
 }
 
-/// Takes back moves that are under way: which of them, and what failed. A throttle that no other move is under goes with them: the command that set it may be gone.
+/// Takes back moves that are under way: which of them, and what failed. A throttle that no other move is
+/// under goes with them: the command that set it may be gone.
 pub(crate) async fn cancel(
     admin: &Admin,
     under_way: &BTreeMap<TopicPartition, Reassignment>,
@@ -217,7 +219,8 @@ async fn check_arrived(admin: &Admin, moves: &Moves) -> Result<(), Failure> {
     )))
 }
 
-/// Limits what the moves may take of the network: rates on the brokers, and on the topics which replicas they are for.
+/// Limits what the moves may take of the network: rates on the brokers, and on the topics which replicas they
+/// are for.
 async fn set_throttles(admin: &Admin, moves: &Moves, rate: u64) -> Result<(), Failure> {
     let mut changes: Vec<(ConfigResource, Vec<AlterConfig>)> = Vec::new();
     for broker in brokers(moves) {

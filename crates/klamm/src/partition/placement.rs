@@ -1,8 +1,8 @@
-//! Where replicas go: a pure plan over brokers, racks and what they hold already.
+//! Replica placement: a pure plan over brokers, racks and their present replicas.
 //!
-//! As little as possible moves: replicas on brokers that stay allowed stay where they are. What has to move goes to the
-//! allowed broker with the fewest replicas, on a rack the partition is not on yet where there is one. Leaders are
-//! spread by the order of the replicas: the first is the preferred one.
+//! As little as possible moves: replicas on brokers that stay allowed stay where they are. A replica that
+//! must move goes to the allowed broker with the fewest replicas, if possible on a rack that the partition is
+//! not on yet. Leaders are spread by the order of the replicas: the first is the preferred one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,8 @@ use klamm_client::TopicPartition;
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Place {
     pub(crate) rack: Option<String>,
-    /// Whether replicas that are not there yet may come. One that is down keeps what it has, and gets nothing new.
+    /// Whether replicas that are not there yet may come. One that is down keeps what it has, and gets nothing
+    /// new.
     pub(crate) takes_more: bool,
 }
 

@@ -29,7 +29,8 @@ pub(crate) struct Deliverer<'a> {
 }
 
 impl<'a> Deliverer<'a> {
-    /// `is_typed` says whether somebody types the records in, `all_or_nothing` whether they are those of a transaction.
+    /// `is_typed` says whether somebody types the records in, `all_or_nothing` whether they are those of a
+    /// transaction.
     pub(crate) fn new(
         producer: &'a Producer,
         topic: &'a str,
@@ -41,8 +42,8 @@ impl<'a> Deliverer<'a> {
         Self { producer, topic, output, pending: VecDeque::new(), written: 0, all_or_nothing, progress }
     }
 
-    /// Sends everything and waits until all of it is written. The first thing that goes wrong ends it; what was sent
-    /// before it is written all the same. Returns how many records were written.
+    /// Sends everything and waits until all of it is written. The first thing that goes wrong ends it; what
+    /// was sent before it is written all the same. Returns how many records were written.
     pub(crate) async fn deliver_all(&mut self, mut chunks: mpsc::Receiver<Chunk>) -> Result<u64, Failure> {
         let sent = self.send_all(&mut chunks).await;
         let written = self.settle_all().await;

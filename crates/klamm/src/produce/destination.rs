@@ -1,4 +1,4 @@
-//! Whether the topic is the one that was meant: a broker makes any topic that somebody writes to, typing errors included.
+//! Checks the topic's name for typing errors, since a broker creates any topic that is written to.
 
 use klamm_client::{Admin, NewTopic};
 use klamm_protocol::ErrorCode;
@@ -7,8 +7,8 @@ use crate::advice::{explain, sort_out};
 use crate::failure::Failure;
 use crate::topic::nearest_topic;
 
-/// Returns whether the topic exists. A name that does not exist is an error if it is nearly one that does, unless
-/// `create` says that it is meant; then the topic exists afterwards.
+/// Returns whether the topic exists. A name that does not exist is an error if it is nearly one that does,
+/// unless `create` says that it is meant; then the topic exists afterwards.
 pub(super) async fn check(admin: &Admin, topic: &str, create: bool) -> Result<bool, Failure> {
     let described = admin.describe_topics([topic]).await?;
     let refusal = match described.into_iter().next() {

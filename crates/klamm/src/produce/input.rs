@@ -28,7 +28,8 @@ impl Delimiter {
     }
 }
 
-/// The pieces of a text between delimiters, without them. A text that ends in a delimiter has no empty piece after it.
+/// The pieces of a text between delimiters, without them. A text that ends in a delimiter has no empty piece
+/// after it.
 pub(crate) struct Pieces<R> {
     reader: BufReader<TextReader<R>>,
     delimiter: Delimiter,
@@ -68,7 +69,8 @@ impl<R: Read> Pieces<R> {
         Ok(if piece.is_empty() { None } else { Some(piece) })
     }
 
-    /// Whether the next piece, or its beginning, is there already: otherwise this may be the moment to send what was read.
+    /// Whether the next piece, or its beginning, is there already: otherwise this may be the moment to send
+    /// what was read.
     pub(crate) fn has_more_at_hand(&self) -> bool {
         !self.reader.buffer().is_empty()
     }

@@ -1,9 +1,9 @@
-//! Records as JSON lines, the same objects that `klamm consume --json` writes:
-//! `{"key": …, "value": …, "headers": [{"name": …, "value": …}], "partition": 0, "timestamp": 1700000000000}`.
+//! Records as JSON lines, the same objects that `klamm consume --json` writes: `{"key": …, "value": …,
+//! "headers": [{"name": …, "value": …}], "partition": 0, "timestamp": 1700000000000}`.
 //!
-//! Every field may be left out; left out and `null` are the same. Text is itself, any other JSON is stored byte for byte as
-//! it is written, and bytes that are no text come as Base64 in `key_base64`, `value_base64`. Where a record came from
-//! (topic, offset, …) is read over, anything else unknown is refused.
+//! Every field may be left out; left out and `null` are the same. Text is itself, any other JSON is stored
+//! byte for byte as it is written, and bytes that are no text come as Base64 in `key_base64`, `value_base64`.
+//! The fields that name a record's origin (topic, offset, …) are ignored; other unknown fields are refused.
 
 use std::collections::BTreeMap;
 

@@ -77,8 +77,8 @@ pub(crate) struct Produce {
 #[derive(Args, Debug)]
 #[command(next_help_heading = "How the input is read")]
 struct InputArgs {
-    /// The end of a record, byte for byte; \n \t \0 \xHH stand for bytes [default: the end of a line, as Unix or as
-    /// Windows writes it]
+    /// The end of a record, byte for byte; \n \t \0 \xHH stand for bytes [default: the end of a line, as Unix
+    /// or as Windows writes it]
     #[arg(short = 'D', long, value_name = "TEXT", value_parser = separator)]
     delimiter: Option<Bytes>,
 
@@ -178,7 +178,8 @@ impl Produce {
         if is_transactional {
             match &delivered {
                 Ok(_) => producer.commit_transaction().await.map_err(not_ended)?,
-                // The failure that led to it is what the user has to know; the cluster aborts by itself otherwise.
+                // The failure that led to it is what the user has to know; the cluster aborts by itself
+                // otherwise.
                 Err(_) => drop(producer.abort_transaction().await),
             }
         }

@@ -1,4 +1,5 @@
-//! `--schema` and `--key-schema`: keys and values are given as JSON, and written in the registry's wire format.
+//! `--schema` and `--key-schema`: keys and values are given as JSON, and written in the registry's wire
+//! format.
 
 use std::path::Path;
 
@@ -12,8 +13,8 @@ use crate::registry::RegistryAddress;
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Schema registry")]
 pub(super) struct SchemaArgs {
-    /// Encode values, given as JSON: with an .avsc, .json or .proto file, which is registered, or with latest or a
-    /// version number
+    /// Encode values, given as JSON: with an .avsc, .json or .proto file, which is registered, or with latest
+    /// or a version number
     #[arg(long, value_name = "FILE|VERSION")]
     schema: Option<String>,
 

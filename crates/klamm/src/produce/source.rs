@@ -1,4 +1,4 @@
-//! Where records come from: a thread that reads files or standard input, which may block for as long as it likes.
+//! The source of records: a thread that reads files or standard input, and may block.
 
 use std::fmt::{self, Display};
 use std::fs::File;

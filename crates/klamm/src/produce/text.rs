@@ -1,5 +1,6 @@
-//! Records as text: `headers SEPARATOR key SEPARATOR value`, where headers and key are there only if a separator
-//! for them was given. Keys and values may be any bytes that do not contain the separator before them.
+//! Records as text: `headers SEPARATOR key SEPARATOR value`, where headers and key are there only if a
+//! separator for them was given. Keys and values may be any bytes that do not contain the separator before
+//! them.
 
 use crate::produce::record::{Header, NewRecord};
 

@@ -36,12 +36,13 @@ pub(crate) struct Create {
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
 
-    /// The brokers of every partition: partitions separated by commas, their brokers by colons, the leader first
+    /// The brokers of every partition: partitions separated by commas, their brokers by colons, the leader
+    /// first
     #[arg(long, value_name = "ID:ID,…", conflicts_with_all = ["partitions", "replication_factor"], value_parser = Assignment::parse)]
     replica_assignment: Option<Assignment>,
 
-    /// A setting of the topic, several times if need be; times and sizes may have a unit, as 7d or 1GiB. `klamm settings
-    /// --topic` lists them
+    /// A setting of the topic, several times if need be; times and sizes may have a unit, as 7d or 1GiB.
+    /// `klamm settings --topic` lists them
     #[arg(short, long, value_name = "NAME=VALUE", value_parser = key_value)]
     config: Vec<(String, String)>,
 

@@ -12,7 +12,8 @@ pub(crate) fn is_pattern(name: &str) -> bool {
     name.starts_with('^')
 }
 
-/// The names with those in place of each pattern that match it, each once. A pattern that matches nothing is an error.
+/// The names with those in place of each pattern that match it, each once. A pattern that matches nothing is
+/// an error.
 pub(crate) async fn topics_matching(admin: &Admin, names: &[String]) -> Result<Vec<String>, Failure> {
     if !names.iter().any(|name| is_pattern(name)) {
         return Ok(names.to_vec());

@@ -11,7 +11,8 @@ pub(crate) async fn nearest_topic(admin: &Admin, name: &str) -> Result<Option<St
     Ok(nearest_name(name, topics.iter().map(|topic| &*topic.name)).map(str::to_owned))
 }
 
-/// One that differs by a letter or two. Short names are easily alike, and `orders-1` and `orders-2` are two topics.
+/// One that differs by a letter or two. Short names are easily alike, and `orders-1` and `orders-2` are two
+/// topics.
 pub(crate) fn nearest_name<'t>(name: &str, names: impl Iterator<Item = &'t str>) -> Option<&'t str> {
     let letters = |name: &str| name.chars().filter(|c| !c.is_ascii_digit()).collect::<String>();
     let far = match name.chars().count() {

@@ -27,12 +27,13 @@ Examples:
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Offsets {
-    /// Topics, ^PATTERN, or some partitions of a topic as orders:0,2-4; all but Kafka's own where none is given
+    /// Topics, ^PATTERN, or some partitions of a topic as orders:0,2-4; all but Kafka's own where none is
+    /// given
     #[arg(value_name = "TOPIC[:PARTITIONS]", value_parser = TopicPartitions::parse)]
     topics: Vec<TopicPartitions>,
 
-    /// The first record at or after a time: a datetime, milliseconds since 1970 or an age as 2h; max-timestamp for the
-    /// latest time there is
+    /// The first record at or after a time: a datetime, milliseconds since 1970 or an age as 2h;
+    /// max-timestamp for the latest time there is
     #[arg(long, value_name = "TIME", value_parser = spec)]
     at: Option<OffsetSpec>,
 

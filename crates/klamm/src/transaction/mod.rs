@@ -1,4 +1,4 @@
-//! `klamm transaction`: who writes in transactions, and ending those that were left behind.
+//! `klamm transaction`: lists transactions and aborts hanging ones.
 
 mod abort;
 mod describe;

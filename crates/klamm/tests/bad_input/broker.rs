@@ -121,8 +121,9 @@ impl Drop for Broker {
     }
 }
 
-/// An address for a broker that is started there again and again. Its port and the next, the controller's, are below those that the
-/// system gives outgoing connections: nobody takes them by chance while the broker is down.
+/// An address for a broker that is started there again and again. Its port and the next, the controller's,
+/// are below those that the system gives outgoing connections: nobody takes them by chance while the broker
+/// is down.
 pub(crate) fn lasting_address() -> String {
     static ASKED: AtomicU32 = AtomicU32::new(0);
     let is_free = |port: u16| std::net::TcpListener::bind(("127.0.0.1", port)).is_ok();

@@ -14,7 +14,8 @@ const RECORDS_PER_LIFE: usize = 700;
 /// What a producer was told: the record's number by its offset.
 type Acknowledged = BTreeMap<i64, usize>;
 
-/// Sends numbered records until enough are acknowledged in each life of the broker, which is killed with records in flight.
+/// Sends numbered records until enough are acknowledged in each life of the broker, which is killed with
+/// records in flight.
 async fn produce_through_kills(settings: &[(&str, &str)], data: &std::path::Path) -> (Acknowledged, Broker) {
     let address = lasting_address();
     let mut broker = Broker::start_at(data, &address, &[]);

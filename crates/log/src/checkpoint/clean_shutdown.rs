@@ -1,7 +1,9 @@
-//! `.kafka_cleanshutdown`: there when the logs of the directory were closed in order, so that no recovery is needed.
+//! `.kafka_cleanshutdown`: there when the logs of the directory were closed in order, so that no recovery is
+//! needed.
 //!
-//! A start takes it away, and keeps the broker's epoch of that stop under another name. A broker that dies before the controller has given
-//! it a new epoch has taken no records: at the next start it still has all that it had in the old one, and may say so (KIP-966).
+//! A start takes it away, and keeps the broker's epoch of that stop under another name. A broker that dies
+//! before the controller has given it a new epoch has taken no records: at the next start it still has all
+//! that it had in the old one, and may say so (KIP-966).
 
 use std::path::Path;
 
@@ -25,7 +27,8 @@ impl CleanShutdown {
         Self::read_named(disk, &dir.join(CLEAN_SHUTDOWN_FILE))
     }
 
-    /// Reads what the last start in `dir` has [set aside](Self::set_aside); `None` when there is no such file.
+    /// Reads what the last start in `dir` has [set aside](Self::set_aside); `None` when there is no such
+    /// file.
     pub fn read_set_aside(disk: &dyn Disk, dir: &Path) -> Result<Option<Self>, StorageError> {
         Self::read_named(disk, &dir.join(LAST_CLEAN_SHUTDOWN_FILE))
     }

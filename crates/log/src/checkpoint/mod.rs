@@ -1,7 +1,8 @@
 //! The small text files of a log directory and of a partition.
 //!
-//! Checkpoints have one layout: a line with the version, a line with the number of entries, a line for each. They are
-//! replaced in one step, so a reader sees the old or the new content; anything else is reported as damage, with the line.
+//! Checkpoints have one layout: a line with the version, a line with the number of entries, a line for each.
+//! They are replaced in one step, so a reader sees the old or the new content; anything else is reported as
+//! damage, with the line.
 
 mod clean_shutdown;
 mod meta_properties;

@@ -18,8 +18,8 @@ pub struct PartitionMetadata {
 }
 
 impl PartitionMetadata {
-    /// Reads the file in `dir`; `None` when there is none. An empty file, which a power loss may leave of one that was not synced, has
-    /// the id [`Uuid::ZERO`].
+    /// Reads the file in `dir`; `None` when there is none. An empty file, which a power loss may leave of one
+    /// that was not synced, has the id [`Uuid::ZERO`].
     pub fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<Self>, StorageError> {
         let path = dir.join(PARTITION_METADATA_FILE);
         let Some(text) = read_text(disk, &path)? else { return Ok(None) };

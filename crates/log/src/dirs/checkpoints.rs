@@ -1,10 +1,10 @@
 //! The checkpoints of one log directory.
 //!
-//! They are keyed by the partition's name alone, and so an entry must be gone before another log takes the name: it would cut a
-//! recovery short, or take the new log's records for deleted ones.
+//! They are keyed by the partition's name alone, and so an entry must be gone before another log takes the
+//! name: it would cut a recovery short, or take the new log's records for deleted ones.
 //!
-//! Several threads write them. Who does holds the lock from gathering the offsets until they are written, so that what was gathered
-//! later is never replaced by what was gathered earlier.
+//! Several threads write them. A writer holds the lock from gathering the offsets until they are written, so
+//! that older offsets never replace newer ones.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -108,7 +108,8 @@ impl Checkpoints<'_> {
         }
     }
 
-    /// What the checkpoints say. A damaged one costs only time: it is taken for missing, and logs are verified from their beginning.
+    /// What the checkpoints say. A damaged one costs only time: it is taken for missing, and logs are
+    /// verified from their beginning.
     pub(super) fn load(&mut self, disk: &dyn Disk) -> Result<Offsets, StorageError> {
         let read = |name| load(disk, &self.path.join(name));
         let offsets = Offsets {

@@ -1,4 +1,4 @@
-//! What DescribeLogDirs shows.
+//! Log directories as DescribeLogDirs shows them.
 
 use std::sync::Arc;
 

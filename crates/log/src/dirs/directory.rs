@@ -99,13 +99,14 @@ impl LogDirectory {
         self.clean_shutdown.is_some()
     }
 
-    /// The broker's epoch at the last clean stop (KIP-966). A broker that has had a later one since has not stopped cleanly in that.
+    /// The broker's epoch at the last clean stop (KIP-966). A broker that has had a later one since has not
+    /// stopped cleanly in that.
     pub fn previous_broker_epoch(&self) -> Option<i64> {
         self.last_clean_shutdown?.broker_epoch
     }
 
-    /// A broken disk takes the directory offline for good. A full one, a damaged file or a lack of file descriptors does not. True
-    /// when this error did.
+    /// A broken disk takes the directory offline for good. A full one, a damaged file or a lack of file
+    /// descriptors does not. True when this error did.
     pub(super) fn note_error(&self, error: &StorageError) -> bool {
         let is_disk = !error.is_full() && !error.is_shortage() && !error.is_damage() && !error.is_not_found();
         is_disk && self.take_offline(error)

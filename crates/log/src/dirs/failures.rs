@@ -1,4 +1,4 @@
-//! A directory goes offline when its disk fails, and whoever serves its replicas is told.
+//! A directory goes offline when its disk fails, and the broker is notified.
 
 use std::fmt;
 use std::path::Path;
@@ -19,13 +19,14 @@ impl fmt::Debug for FailureListener {
 }
 
 impl LogDirs {
-    /// Has `tell` called whenever a directory goes offline, on the thread that met the error and with locks held: it must only pass the
-    /// word on. The first call counts.
+    /// Has `tell` called whenever a directory goes offline, on the thread that met the error and with locks
+    /// held: it must only pass the word on. The first call counts.
     pub fn tell_failures(&self, tell: impl Fn() + Send + Sync + 'static) {
         let _ = self.failure_listener.0.set(Box::new(tell));
     }
 
-    /// The directory that an error came from goes offline, unless its disk is only full or a file's content at fault.
+    /// The directory that an error came from goes offline, unless its disk is only full or a file's content
+    /// at fault.
     pub fn note_error(&self, error: &StorageError) {
         let directory = self.directories.iter().find(|directory| error.path.starts_with(directory.path()));
         if let Some(directory) = directory {
@@ -53,8 +54,9 @@ impl LogDirs {
         }
     }
 
-    /// A log cannot be brought to where it has to be: it takes no more changes, and its directory goes offline, whatever the error was. A
-    /// full disk too: a replica that quietly stands still would be missed by nobody.
+    /// A log cannot be brought to where it has to be: it takes no more changes, and its directory goes
+    /// offline, whatever the error was. A full disk too: a replica that quietly stands still would be missed
+    /// by nobody.
     pub fn give_up(&self, log: &Log, error: &StorageError) {
         log.fail();
         let dir = log.dir();

@@ -51,8 +51,8 @@ struct Folder {
 
 type Outcome = (Folder, Result<(Replica, RecoveryReport), StorageError>);
 
-/// The directories in which a log ends before what its checkpoint says is on the device: it was cut right before a crash. What is appended
-/// to it from now on must not be trusted for that.
+/// The directories in which a log ends before what its checkpoint says is on the device: it was cut right
+/// before a crash. What is appended to it from now on must not be trusted for that.
 fn directories_with_shorter_logs(outcomes: &[Outcome]) -> Vec<Arc<LogDirectory>> {
     let is_shorter = |(folder, outcome): &&Outcome| {
         let known = folder
@@ -70,8 +70,9 @@ fn directories_with_shorter_logs(outcomes: &[Outcome]) -> Vec<Arc<LogDirectory>>
 }
 
 impl LogDirs {
-    /// Loads every partition folder; removes those that wait for deletion. From now on a stop counts as unclean until
-    /// [`close`](Self::close). A folder that cannot be loaded is reported and does not keep the others from it.
+    /// Loads every partition folder; removes those that wait for deletion. From now on a stop counts as
+    /// unclean until [`close`](Self::close). A folder that cannot be loaded is reported and does not keep the
+    /// others from it.
     pub fn load(&self, loading: &Loading<'_>) -> Result<LoadReport, StorageError> {
         self.contents.write().reserved.insert(loading.except.clone());
         let mut folders = Vec::new();
@@ -140,7 +141,8 @@ impl LogDirs {
         Ok(folders)
     }
 
-    /// The checkpoints, from which partitions without a folder are removed: a stop came between a deletion and that.
+    /// The checkpoints, from which partitions without a folder are removed: a stop came between a deletion
+    /// and that.
     fn offsets_of(
         &self,
         directory: &LogDirectory,
@@ -152,7 +154,8 @@ impl LogDirs {
         let current: BTreeSet<TopicPartition> = current.collect();
         let mut checkpoints = directory.checkpoints();
         match checkpoints.forget(&*self.disk, |name| name != except && !current.contains(name)) {
-            // Nothing is written to a new log of such a name either, before the next checkpoint leaves them out.
+            // Nothing is written to a new log of such a name either, before the next checkpoint leaves them
+            // out.
             Err(error) if error.is_full() => {
                 tracing::warn!(%error, "the disk is full: checkpoints keep entries of deleted partitions")
             }

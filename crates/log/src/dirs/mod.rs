@@ -1,9 +1,11 @@
 //! A node's log directories and the partitions in them.
 //!
-//! Each directory is locked against other processes, has an identity of its own (`meta.properties`), holds partition
-//! folders and the checkpoints of their offsets, and may go offline alone when its disk fails (KIP-112).
+//! Each directory is locked against other processes, has an identity of its own (`meta.properties`), holds
+//! partition folders and the checkpoints of their offsets, and may go offline alone when its disk fails
+//! (KIP-112).
 //!
-//! The map of partitions is for finding a log, not for the hot path: the broker keeps the `Arc<Log>` of its partitions.
+//! The map of partitions is for finding a log, not for the hot path: the broker keeps the `Arc<Log>` of its
+//! partitions.
 
 mod checkpoints;
 mod describe;
@@ -48,8 +50,9 @@ pub struct Replica {
     pub log: Arc<Log>,
     /// The directory that it is in.
     pub directory: Arc<LogDirectory>,
-    /// The topic's id; `None` for folders of old brokers, and for empty logs that lost it with the power. [`Uuid::ZERO`] for a log that
-    /// has records and lost it: they may be those of another topic that had the name before.
+    /// The topic's id; `None` for folders of old brokers, and for empty logs that lost it with the power.
+    /// [`Uuid::ZERO`] for a log that has records and lost it: they may be those of another topic that had the
+    /// name before.
     pub topic_id: Option<Uuid>,
 }
 
@@ -60,7 +63,8 @@ struct Separate {
     directory: Arc<LogDirectory>,
 }
 
-/// A partition's folder that could not be loaded. It keeps the partition's name: nobody may begin a new log in its place.
+/// A partition's folder that could not be loaded. It keeps the partition's name: nobody may begin a new log
+/// in its place.
 #[derive(Clone, Debug)]
 pub struct FailedReplica {
     /// The directory that it is in.
@@ -122,8 +126,8 @@ pub struct LogDirs {
     deleted: Mutex<Vec<(i64, Arc<Log>)>>,
     /// Tells folders of one partition apart.
     folders_made: AtomicU64,
-    /// Held while a move begins or ends, or a replica is removed. The end of a move writes to the disk, and look-ups in
-    /// `contents` must not wait for that. Locked before `contents`.
+    /// Held while a move begins or ends, or a replica is removed. The end of a move writes to the disk, and
+    /// look-ups in `contents` must not wait for that. Locked before `contents`.
     changing: Mutex<()>,
 }
 
@@ -187,8 +191,8 @@ pub enum CreateError {
 }
 
 impl LogDirs {
-    /// Makes the directories that are missing, and locks all. One that the disk refuses is offline from the start;
-    /// if none is left, or another process has one, this fails.
+    /// Makes the directories that are missing, and locks all. One that the disk refuses is offline from the
+    /// start; if none is left, or another process has one, this fails.
     pub fn open(disk: Arc<dyn Disk>, paths: &[PathBuf], open_files_max: usize) -> Result<Self, DirsError> {
         let files = OpenFiles::new(open_files_max);
         let disk: Arc<dyn Disk> = SparingDisk::new(disk, files.clone());
@@ -218,7 +222,8 @@ impl LogDirs {
         })
     }
 
-    /// The disk, for other files of the node: where no file descriptor is left, it closes log files and tries again.
+    /// The disk, for other files of the node: where no file descriptor is left, it closes log files and tries
+    /// again.
     pub fn disk(&self) -> &Arc<dyn Disk> {
         &self.disk
     }
@@ -286,8 +291,8 @@ impl LogDirs {
         listed(&self.contents.read().replicas)
     }
 
-    /// Makes a partition's folder, in the directory with this id or in the one with the fewest partitions. Nothing but the
-    /// folder and `partition.metadata` is written until the first append.
+    /// Makes a partition's folder, in the directory with this id or in the one with the fewest partitions.
+    /// Nothing but the folder and `partition.metadata` is written until the first append.
     pub fn create(
         &self,
         partition: &TopicPartition,
@@ -312,8 +317,8 @@ impl LogDirs {
         Ok(replica)
     }
 
-    /// The directory with the fewest replicas. Cordoned ones come last: the controller may have placed a replica on this node before it
-    /// heard that all are cordoned.
+    /// The directory with the fewest replicas. Cordoned ones come last: the controller may have placed a
+    /// replica on this node before it heard that all are cordoned.
     fn choose_directory(&self) -> Option<&Arc<LogDirectory>> {
         let rank = |directory: &&Arc<LogDirectory>| {
             (self.is_cordoned(directory), directory.replica_count().load(Ordering::Relaxed))
@@ -395,10 +400,11 @@ impl LogDirs {
         Ok(())
     }
 
-    /// Opens a log that the others have nothing to do with: the metadata log, which [`load`](Self::load) leaves out, and which
-    /// was never compacted. Its folder is made if it is missing. [`close`](Self::close) closes this log as well; checkpoints
-    /// include it. Call [`begin`](Self::begin) before it is changed: until then a start that goes no further leaves the
-    /// clean stop before it as one, so that the next start does not recover what this one refused.
+    /// Opens a log that the others have nothing to do with: the metadata log, which [`load`](Self::load)
+    /// leaves out, and which was never compacted. Its folder is made if it is missing. [`close`](Self::close)
+    /// closes this log as well; checkpoints include it. Call [`begin`](Self::begin) before it is changed:
+    /// until then a start that goes no further leaves the clean stop before it as one, so that the next start
+    /// does not recover what this one refused.
     pub fn open_separately(
         &self,
         directory: &Arc<LogDirectory>,

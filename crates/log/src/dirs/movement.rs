@@ -1,5 +1,5 @@
-//! Moving a replica from one log directory to another (KIP-113): a future log is filled from the current one, then
-//! takes its place.
+//! Moving a replica from one log directory to another (KIP-113): a future log is filled from the current one,
+//! then takes its place.
 
 use std::sync::Arc;
 
@@ -65,9 +65,9 @@ impl Move {
 }
 
 impl LogDirs {
-    /// Begins to move a replica into the directory with this id, and ends a round of its compaction: there must be none until the move is
-    /// over. A move to another directory that was under way is given
-    /// up. `false`: the replica is there already, and nothing has to be moved.
+    /// Begins to move a replica into the directory with this id, and ends a round of its compaction: there
+    /// must be none until the move is over. A move to another directory that was under way is given up.
+    /// `false`: the replica is there already, and nothing has to be moved.
     pub fn start_move(
         &self,
         partition: &TopicPartition,
@@ -138,11 +138,12 @@ impl LogDirs {
         Ok(Copied { bytes: copied?, is_caught_up })
     }
 
-    /// Ends appends to the current log, copies what is still missing, and puts the future log in its place. Who holds
-    /// the old log is refused from then on and must look the new one up.
+    /// Ends appends to the current log, copies what is still missing, and puts the future log in its place.
+    /// Who holds the old log is refused from then on and must look the new one up.
     ///
     /// # Errors
-    /// [`MoveError::NoReplica`] where the move is over. Whatever the error, the current log stays, and takes appends as before.
+    /// [`MoveError::NoReplica`] where the move is over. Whatever the error, the current log stays, and takes
+    /// appends as before.
     pub fn finish_move(&self, moving: &Move, now_ms: i64) -> Result<Replica, MoveError> {
         // What takes long comes first, while appends go on and others may change their minds.
         let caught_up = catch_up(&moving.current.log, &moving.future.log, now_ms);
@@ -155,8 +156,8 @@ impl LogDirs {
         Ok(moving.future.clone())
     }
 
-    /// Up to the last step, which cannot fail, the current log may stay as well. The new one counts as not compacted: what a round took out
-    /// of the current one may have been copied before.
+    /// Up to the last step, which cannot fail, the current log may stay as well. The new one counts as not
+    /// compacted: what a round took out of the current one may have been copied before.
     fn replace(&self, moving: &Move, now_ms: i64) -> Result<(), MoveError> {
         let Move { partition, current, future } = moving;
         cut_where_they_part(&current.log, &future.log, now_ms)?;
@@ -174,8 +175,9 @@ impl LogDirs {
         Ok(())
     }
 
-    /// The old folder goes only after the new one has its name for good, and the new directory knows where the log starts. A stop in between
-    /// leaves two whole folders, of which loading takes one. The move is done whatever the disks refuse here.
+    /// The old folder goes only after the new one has its name for good, and the new directory knows where
+    /// the log starts. A stop in between leaves two whole folders, of which loading takes one. The move is
+    /// done whatever the disks refuse here.
     fn leave_old_folder(&self, Move { partition, current, future }: &Move, now_ms: i64) {
         let known = self.on(&future.directory, self.write_checkpoints(&future.directory));
         let retired = self.retire(partition, current, now_ms);
@@ -201,7 +203,8 @@ impl LogDirs {
     }
 }
 
-/// Puts what was copied on the device, and then what was appended meanwhile: less each time, unless appends are faster than that.
+/// Puts what was copied on the device, and then what was appended meanwhile: less each time, unless appends
+/// are faster than that.
 fn catch_up(current: &Log, future: &Log, now_ms: i64) -> Result<(), MoveError> {
     for _ in 0..CATCH_UP_ROUNDS {
         future.flush(i64::MAX)?;
@@ -218,8 +221,8 @@ fn copy_up_to(end_offset: i64, current: &Log, future: &Log, now_ms: i64) -> Resu
     Ok(())
 }
 
-/// Copies from where the future log ends; returns the bytes. The current log may be cut while it is read: what fails then is done again while
-/// nothing changes it.
+/// Copies from where the future log ends; returns the bytes. The current log may be cut while it is read:
+/// what fails then is done again while nothing changes it.
 fn copy(current: &Log, future: &Log, bytes_max: usize, now_ms: i64) -> Result<usize, MoveError> {
     match copy_once(current, future, bytes_max, now_ms) {
         Err(error) if may_be_of_a_cut(&error) => {
@@ -260,8 +263,8 @@ fn may_be_of_a_cut(error: &MoveError) -> bool {
     }
 }
 
-/// The current log may start in the middle of a batch, where records were deleted. A future log that has nothing yet takes the batch
-/// whole, and starts with it until it takes the current log's place.
+/// The current log may start in the middle of a batch, where records were deleted. A future log that has
+/// nothing yet takes the batch whole, and starts with it until it takes the current log's place.
 fn append(future: &Log, bytes: &[u8], now_ms: i64) -> Result<Appended, AppendError> {
     let append = || future.append_as_follower(bytes, i32::MAX, now_ms);
     match append() {
@@ -275,8 +278,9 @@ fn append(future: &Log, bytes: &[u8], now_ms: i64) -> Result<Appended, AppendErr
     }
 }
 
-/// The current log may have been cut since the last copy, and may have grown again with another leader's records; or its start has gone
-/// past what was copied. What the two agree on stays, as between a follower and its leader.
+/// The current log may have been cut since the last copy, and may have grown again with another leader's
+/// records; or its start has gone past what was copied. What the two agree on stays, as between a follower
+/// and its leader.
 fn cut_where_they_part(current: &Log, future: &Log, now_ms: i64) -> Result<(), MoveError> {
     let start = current.log_start_offset();
     if future.log_end_offset() < start {
@@ -295,7 +299,8 @@ fn cut_where_they_part(current: &Log, future: &Log, now_ms: i64) -> Result<(), M
     Ok(())
 }
 
-/// Where the latest epoch that may be common to both ends in the log that has less of it; `None` where no epochs are known.
+/// Where the latest epoch that may be common to both ends in the log that has less of it; `None` where no
+/// epochs are known.
 fn agreed_end(current: &Log, future: &Log) -> Option<i64> {
     let latest = current.latest_epoch()?.min(future.latest_epoch()?);
     let end = current.end_offset_for_epoch(latest)?;

@@ -1,7 +1,8 @@
 //! Replicas of several topics that have, or had, one name.
 //!
-//! A directory that was offline while a topic was deleted comes back with what it has of it, and the name may be another topic's by then.
-//! Which topic is meant the metadata says: until it did, all are kept, and those that are not chosen go aside, and not away.
+//! A directory that was offline while a topic was deleted comes back with what it has of it, and the name may
+//! be another topic's by then. Which topic is meant the metadata says: until it did, all are kept, and those
+//! that are not chosen go aside, and not away.
 
 use klamm_protocol::Uuid;
 
@@ -9,7 +10,8 @@ use super::{Contents, LogDirs, Replica};
 use crate::names::TopicPartition;
 
 impl LogDirs {
-    /// Makes this topic's replica the partition's, if loading found one. The one that was it so far is kept beside it.
+    /// Makes this topic's replica the partition's, if loading found one. The one that was it so far is kept
+    /// beside it.
     pub fn choose(&self, partition: &TopicPartition, topic_id: Uuid) {
         let _changing = self.changing.lock();
         let Contents { replicas, namesakes, .. } = &mut *self.contents.write();
@@ -20,8 +22,8 @@ impl LogDirs {
         }
     }
 
-    /// Gives those that were not chosen Kafka's `-stray` names, under which they are never loaded and never removed. What the disk refuses
-    /// stays for the next start.
+    /// Gives those that were not chosen Kafka's `-stray` names, under which they are never loaded and never
+    /// removed. What the disk refuses stays for the next start.
     pub fn rename_namesakes_to_stray(&self, is_meant: impl Fn(&TopicPartition) -> bool, now_ms: i64) {
         let meant: Vec<_> =
             self.contents.write().namesakes.extract_if(.., |partition, _| is_meant(partition)).collect();
@@ -39,7 +41,8 @@ impl LogDirs {
         }
     }
 
-    /// Takes a replica in that was loaded. Of two copies of one topic's replica the one that is not needed is returned.
+    /// Takes a replica in that was loaded. Of two copies of one topic's replica the one that is not needed is
+    /// returned.
     pub(super) fn add_replica(&self, partition: &TopicPartition, replica: Replica) -> Option<Replica> {
         let Contents { replicas, namesakes, .. } = &mut *self.contents.write();
         let mut known =
@@ -64,8 +67,8 @@ pub(super) fn keep_better(kept: &mut Replica, mut other: Replica) -> Replica {
     other
 }
 
-/// Of two copies of a replica the one is kept that has more of the latest leader's records, lacks none in the middle, and knows more of
-/// what was deleted.
+/// Of two copies of a replica the one is kept that has more of the latest leader's records, lacks none in the
+/// middle, and knows more of what was deleted.
 fn rank(replica: &Replica) -> (Option<i32>, i64, bool, i64) {
     let log = &replica.log;
     (log.latest_epoch(), log.log_end_offset(), log.first_missing_offset().is_none(), log.log_start_offset())

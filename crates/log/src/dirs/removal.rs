@@ -13,16 +13,16 @@ use crate::error::StorageError;
 use crate::names::{FolderKind, TopicPartition, folder_name};
 
 impl LogDirs {
-    /// Takes a partition out and renames its folder, so that it is not found on the next start even if it is not removed
-    /// before. Whether there was one. The files go with [`remove_deleted`](Self::remove_deleted).
+    /// Takes a partition out and renames its folder, so that it is not found on the next start even if it is
+    /// not removed before. Whether there was one. The files go with [`remove_deleted`](Self::remove_deleted).
     pub fn delete(&self, partition: &TopicPartition, now_ms: i64) -> Result<bool, StorageError> {
         let directories = self.take_out(partition, now_ms)?;
         self.forget(&directories, |name| name == partition)?;
         Ok(!directories.is_empty())
     }
 
-    /// The same for many, whose checkpoints are written once. Goes on with the others where one cannot be deleted; returns what the
-    /// disk refused.
+    /// The same for many, whose checkpoints are written once. Goes on with the others where one cannot be
+    /// deleted; returns what the disk refused.
     pub fn delete_all(&self, partitions: &BTreeSet<TopicPartition>, now_ms: i64) -> Vec<StorageError> {
         let mut directories = Vec::new();
         let mut errors = Vec::new();
@@ -60,8 +60,8 @@ impl LogDirs {
         Ok(directories)
     }
 
-    /// Removes what the checkpoints of these directories say of partitions whose folders were renamed: they are not to be taken for
-    /// those of the next partition of that name.
+    /// Removes what the checkpoints of these directories say of partitions whose folders were renamed: they
+    /// are not to be taken for those of the next partition of that name.
     pub(super) fn forget(
         &self,
         directories: &[Arc<LogDirectory>],
@@ -74,9 +74,9 @@ impl LogDirs {
         Ok(())
     }
 
-    /// Takes a partition that the metadata does not know out, and renames its folder to Kafka's `-stray` name, under which it is
-    /// never loaded and never removed. A copy of it that was on the move goes. Nothing is done, and `false` returned, where there is
-    /// none or it belongs to another topic than this.
+    /// Takes a partition that the metadata does not know out, and renames its folder to Kafka's `-stray`
+    /// name, under which it is never loaded and never removed. A copy of it that was on the move goes.
+    /// Nothing is done, and `false` returned, where there is none or it belongs to another topic than this.
     pub fn set_aside(
         &self,
         partition: &TopicPartition,

@@ -1,7 +1,8 @@
 //! Room on a disk that is full.
 //!
-//! A node writes a little when it starts, and only a node that runs can delete what fills its disk. Indexes are the one thing that a log can
-//! spare: they are made anew by the first start that has room for them, and until then reads take longer.
+//! A node writes a little when it starts, and only a node that runs can delete what fills its disk. Indexes
+//! are the one thing that a log can spare: they are made anew by the first start that has room for them, and
+//! until then reads take longer.
 
 use std::path::Path;
 
@@ -11,14 +12,15 @@ use crate::disk::Disk;
 use crate::error::StorageError;
 use crate::names::{FileKind, FolderKind, TopicPartition, file_name, parse_file_name, parse_folder_name};
 
-/// Whether the volume that holds a folder has the room that a start needs. Where that cannot be asked it is assumed.
+/// Whether the volume that holds a folder has the room that a start needs. Where that cannot be asked it is
+/// assumed.
 pub(crate) fn has_room(disk: &dyn Disk, dir: &Path) -> bool {
     disk.space(dir).map_or(true, |space| space.usable_bytes >= ROOM_BYTES_MIN)
 }
 
 impl LogDirs {
-    /// Removes indexes of finished segments where a disk is full, until there is room for a start. To be called before any log is opened;
-    /// that of `except` keeps its own.
+    /// Removes indexes of finished segments where a disk is full, until there is room for a start. To be
+    /// called before any log is opened; that of `except` keeps its own.
     pub fn make_room(&self, except: &TopicPartition) {
         for directory in self.online().filter(|directory| !has_room(&*self.disk, directory.path())) {
             let path = directory.path().display();

@@ -15,7 +15,8 @@ use crate::names::TopicPartition;
 const CHANGED_LOGS_FOR_VOLUME_SYNC: usize = 16;
 
 impl LogDirs {
-    /// Writes the recovery points and log starts, so that recovery after a crash need not begin at the beginning.
+    /// Writes the recovery points and log starts, so that recovery after a crash need not begin at the
+    /// beginning.
     pub fn checkpoint_offsets(&self) -> Result<(), StorageError> {
         for directory in self.online() {
             self.on(directory, self.write_checkpoints(directory))?;
@@ -23,8 +24,9 @@ impl LogDirs {
         Ok(())
     }
 
-    /// Writes down from where on a log is to be recovered, after it was cut: what is appended behind the cut was never looked at, whatever
-    /// the checkpoint says so far. Where that cannot be written, the log is [given up](Self::give_up).
+    /// Writes down from where on a log is to be recovered, after it was cut: what is appended behind the cut
+    /// was never looked at, whatever the checkpoint says so far. Where that cannot be written, the log is
+    /// [given up](Self::give_up).
     ///
     /// # Errors
     /// Why it could not be written: the directory may have been offline before.
@@ -41,8 +43,9 @@ impl LogDirs {
         written.inspect_err(|error| self.give_up(log, error))
     }
 
-    /// Sees to it that a start after a crash does not trust what a log that was opened separately gets from `offset` on: to be called before
-    /// such a log is cut while the other logs are not loaded, whose checkpoints stay as they are.
+    /// Sees to it that a start after a crash does not trust what a log that was opened separately gets from
+    /// `offset` on: to be called before such a log is cut while the other logs are not loaded, whose
+    /// checkpoints stay as they are.
     pub fn lower_recovery_point(&self, partition: &TopicPartition, offset: i64) -> Result<(), StorageError> {
         let separate =
             self.contents.read().separate.get(partition).map(|separate| Arc::clone(&separate.directory));
@@ -71,8 +74,9 @@ impl LogDirs {
         Ok(())
     }
 
-    /// Ends all moves, which go on after the next start. Closes all logs, those that were opened separately too, and marks the stop as
-    /// clean in every directory where all went well. Only then is nothing verified on the next start.
+    /// Ends all moves, which go on after the next start. Closes all logs, those that were opened separately
+    /// too, and marks the stop as clean in every directory where all went well. Only then is nothing verified
+    /// on the next start.
     pub fn close(&self, broker_epoch: i64, threads: usize) -> Result<(), StorageError> {
         let futures = {
             let _changing = self.changing.lock();
@@ -110,7 +114,8 @@ impl LogDirs {
         }
         self.write_checkpoints(directory)?;
         self.write_high_watermarks(directory)?;
-        // The next start has to look at a log that failed, since what it has on the disk contradicts itself, and at one that misses records.
+        // The next start has to look at a log that failed, since what it has on the disk contradicts itself,
+        // and at one that misses records.
         match logs.iter().any(|log| log.is_failed() || log.first_missing_offset().is_some()) {
             true => Ok(()),
             false => directory.end(&*self.disk, broker_epoch),

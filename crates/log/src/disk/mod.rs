@@ -1,12 +1,14 @@
 //! The disk seam: everything the log asks of a file system, as two small object-safe traits.
 //!
-//! Two sides exist: [`RealDisk`], thin over system calls, and [`simulated::SimulatedDisk`], a deterministic machine whose
-//! crashes, torn writes, full disks and I/O errors follow from a seed. The log never names `std::fs` elsewhere.
+//! Two sides exist: [`RealDisk`], thin over system calls, and [`simulated::SimulatedDisk`], a deterministic
+//! machine whose crashes, torn writes, full disks and I/O errors follow from a seed. The log never names
+//! `std::fs` elsewhere.
 //!
 //! Invariants the log relies on:
 //! - reads and writes carry their position, so a handle has no cursor and may be shared by threads;
 //! - a write may be short; [`write_all_at`] continues it;
-//! - data is durable after [`File::sync_data`], a name (created, renamed, removed) after [`Disk::sync_dir`] of its folder.
+//! - data is durable after [`File::sync_data`], a name (created, renamed, removed) after [`Disk::sync_dir`]
+//!   of its folder.
 
 mod real;
 pub mod simulated;
@@ -49,16 +51,18 @@ pub trait Disk: Send + Sync + fmt::Debug {
     /// Makes the folder's names durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 
-    /// Makes everything on the volume that holds `path` durable, which beats syncing very many files one by one.
+    /// Makes everything on the volume that holds `path` durable, which beats syncing very many files one by
+    /// one.
     fn sync_volume(&self, path: &Path) -> io::Result<()>;
 
-    /// Whether [`sync_volume`](Self::sync_volume) fails where a write was lost. Elsewhere files are to be synced one by one.
+    /// Whether [`sync_volume`](Self::sync_volume) fails where a write was lost. Elsewhere files are to be
+    /// synced one by one.
     fn syncs_volumes(&self) -> bool {
         true
     }
 
-    /// Takes an exclusive lock on `path`, making the file if need be; [`io::ErrorKind::WouldBlock`] when another
-    /// process or another part of this one holds it. The lock is released when the value is dropped.
+    /// Takes an exclusive lock on `path`, making the file if need be; [`io::ErrorKind::WouldBlock`] when
+    /// another process or another part of this one holds it. The lock is released when the value is dropped.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>>;
 
     /// The size and the room of the volume that holds `path`.
@@ -87,8 +91,8 @@ pub trait File: Send + Sync + fmt::Debug {
     /// Makes the file's content and length durable.
     fn sync_data(&self) -> io::Result<()>;
 
-    /// Whether the range can be read without waiting for the device, as far as a look at some of its pages tells. Asking brings nothing
-    /// into memory.
+    /// Whether the range can be read without waiting for the device, as far as a look at some of its pages
+    /// tells. Asking brings nothing into memory.
     fn is_cached(&self, _position: u64, _length: usize) -> bool {
         true
     }
@@ -143,7 +147,8 @@ pub struct Space {
     pub usable_bytes: u64,
 }
 
-/// Reads exactly `buffer.len()` bytes at `position`; [`io::ErrorKind::UnexpectedEof`] when the file is shorter.
+/// Reads exactly `buffer.len()` bytes at `position`; [`io::ErrorKind::UnexpectedEof`] when the file is
+/// shorter.
 pub fn read_exact_at(file: &dyn File, buffer: &mut [u8], position: u64) -> io::Result<()> {
     if read_up_to_at(file, buffer, position)? < buffer.len() {
         return Err(io::ErrorKind::UnexpectedEof.into());
@@ -206,7 +211,8 @@ pub fn replace_file(disk: &dyn Disk, path: &Path, content: &[u8], sync: bool) ->
     name.push(".tmp");
     let temporary = path.with_file_name(name);
     let file = disk.open(&temporary, Access::Create)?;
-    // Only what an attempt before has left: a file that was cut to nothing is written to the device by ext4 as soon as it is closed.
+    // Only what an attempt before has left: a file that was cut to nothing is written to the device by ext4
+    // as soon as it is closed.
     if file.size()? > 0 {
         file.set_size(0)?;
     }

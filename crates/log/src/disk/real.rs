@@ -15,8 +15,8 @@ use rustix::io::ReadWriteFlags;
 
 use super::{Access, Disk, Entry, File, Lock, Metadata, Space};
 
-/// Distance between the pages that are looked at to tell whether a range is cached. The kernel forgets what was not used for long, which is
-/// the beginning of a range or its end, much rather than a piece within.
+/// Distance between the pages that are looked at to tell whether a range is cached. The kernel forgets what
+/// was not used for long, which is the beginning of a range or its end, much rather than a piece within.
 const CACHE_PROBE_BYTES: usize = 512 * 1024;
 
 /// Below this the kernel takes longer over a list of parts than it takes to copy them together.
@@ -25,8 +25,9 @@ const GATHERED_BYTES_MAX: usize = 512;
 /// From this kernel on syncing a volume reports writes that failed.
 const VOLUME_SYNC_SINCE: (u32, u32) = (5, 8);
 
-/// The files that this process has locked, by device and inode. The system's lock is the process's, not the part's that took it, and
-/// closing the file anywhere in the process releases it: so one that is locked must not even be opened.
+/// The files that this process has locked, by device and inode. The system's lock is the process's, not the
+/// part's that took it, and closing the file anywhere in the process releases it: so one that is locked must
+/// not even be opened.
 static LOCKED: Mutex<BTreeSet<(u64, u64)>> = Mutex::new(BTreeSet::new());
 
 /// The machine's file system.
@@ -94,7 +95,8 @@ impl Disk for RealDisk {
         kernel_version(&uname.release().to_string_lossy()) >= VOLUME_SYNC_SINCE
     }
 
-    /// The kind of lock that a running Kafka takes, and no other: on NFS two kinds exclude each other within one process.
+    /// The kind of lock that a running Kafka takes, and no other: on NFS two kinds exclude each other within
+    /// one process.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>> {
         let mut locked = LOCKED.lock();
         if fs::metadata(path).is_ok_and(|found| locked.contains(&(found.dev(), found.ino()))) {
@@ -167,7 +169,8 @@ impl File for RealFile {
 }
 
 impl RealFile {
-    /// A read of one byte that does not wait. Where the kernel cannot tell, the page counts as cached: waiting is then left to the reader.
+    /// A read of one byte that does not wait. Where the kernel cannot tell, the page counts as cached:
+    /// waiting is then left to the reader.
     fn is_page_cached(&self, position: u64) -> bool {
         let mut byte = [0];
         let mut parts = [IoSliceMut::new(&mut byte)];

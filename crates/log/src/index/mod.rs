@@ -1,8 +1,9 @@
 //! The three indexes of a segment, in Kafka's files.
 //!
-//! All are searched in the file, not in memory, so an idle partition costs nothing. New entries of the offset and time index
-//! wait in memory and are written a few dozen at a time; a crash loses only entries that recovery makes again. Kafka
-//! allocates its active index files ahead: zeros behind the last entry are not entries.
+//! All are searched in the file, not in memory, so an idle partition costs nothing. New entries of the offset
+//! and time index wait in memory and are written a few dozen at a time; a crash loses only entries that
+//! recovery makes again. Kafka allocates its active index files ahead: zeros behind the last entry are not
+//! entries.
 
 mod offset;
 mod time;
@@ -21,7 +22,8 @@ use crate::disk::{self, File};
 
 /// Counts the entries of `SIZE` bytes in a file, without the zeros that may follow the last.
 ///
-/// An all-zero entry is never written behind another one, and entries ascend, so the first zero one is found by halving.
+/// An all-zero entry is never written behind another one, and entries ascend, so the first zero one is found
+/// by halving.
 fn count_entries<const SIZE: usize>(file: &dyn File) -> io::Result<u32> {
     let (mut low, mut high) = (0, file.size()? / SIZE as u64);
     while low < high {

@@ -1,7 +1,8 @@
 //! The offset index: where in the log file to begin to look for an offset.
 //!
-//! One writer (under the append lock) and any number of readers without a lock. The last entries, not yet in the file, are
-//! in a ring: entry `n` is at `n` modulo its length, and is overwritten only after the file has it.
+//! One writer (under the append lock) and any number of readers without a lock. The last entries, not yet in
+//! the file, are in a ring: entry `n` is at `n` modulo its length, and is overwritten only after the file has
+//! it.
 
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -94,7 +95,8 @@ impl OffsetIndex {
         Ok(())
     }
 
-    /// Whether the entries in the file ascend, as they were written. A power loss may leave holes among the last ones.
+    /// Whether the entries in the file ascend, as they were written. A power loss may leave holes among the
+    /// last ones.
     pub(crate) fn is_ascending(&self) -> Result<bool, StorageError> {
         if self.file.size()? == 0 {
             return Ok(true);
@@ -181,7 +183,8 @@ impl OffsetIndex {
         OffsetPosition { offset: self.base_offset, position: 0 }
     }
 
-    /// How many entries have a key of at most `bound`, and the last of them. Searches near the end need no read, others few.
+    /// How many entries have a key of at most `bound`, and the last of them. Searches near the end need no
+    /// read, others few.
     fn search(&self, bound: i64, key: Key) -> Result<(u32, Option<OffsetPosition>), StorageError> {
         let len = self.len()?;
         let written = self.written.load(Ordering::Acquire).min(len);
@@ -198,8 +201,9 @@ impl OffsetIndex {
         self.search_file(written, above, bound, key)
     }
 
-    /// The same among the first entries of the file, behind which one with the key `above` follows. Keys grow about evenly, so that a guess
-    /// is seldom wrong; every second step halves what is left, for where they do not.
+    /// The same among the first entries of the file, behind which one with the key `above` follows. Keys grow
+    /// about evenly, so that a guess is seldom wrong; every second step halves what is left, for where they
+    /// do not.
     fn search_file(
         &self,
         count: u32,
@@ -326,7 +330,8 @@ mod tests {
     use crate::names::FileKind;
     use crate::open_files::OpenFiles;
 
-    /// An index of a segment at 100 with these relative offsets, its positions a thousand apart; and the folder it is in.
+    /// An index of a segment at 100 with these relative offsets, its positions a thousand apart; and the
+    /// folder it is in.
     fn index(offsets: &[i64]) -> (OffsetIndex, tempfile::TempDir) {
         let folder = tempfile::tempdir().unwrap();
         let home = Home::new(Arc::new(RealDisk), OpenFiles::new(10), folder.path().to_owned());

@@ -28,7 +28,8 @@ pub struct TimestampOffset {
 pub(crate) struct TimeIndex {
     file: Arc<SegmentFile>,
     base_offset: i64,
-    /// Taken by the appender when it adds an entry, and by searches for a timestamp; a read by offset does not need it.
+    /// Taken by the appender when it adds an entry, and by searches for a timestamp; a read by offset does
+    /// not need it.
     state: Mutex<Option<Loaded>>,
 }
 
@@ -71,7 +72,8 @@ impl TimeIndex {
         })
     }
 
-    /// Whether the entries in the file ascend, as they were written. A power loss may leave holes among the last ones.
+    /// Whether the entries in the file ascend, as they were written. A power loss may leave holes among the
+    /// last ones.
     pub(crate) fn is_ascending(&self) -> Result<bool, StorageError> {
         if self.file.size()? == 0 {
             return Ok(true);
@@ -99,7 +101,8 @@ impl TimeIndex {
         })
     }
 
-    /// Forgets entries of `offset` and later; the file is cut to what remains, also of zeros behind its entries.
+    /// Forgets entries of `offset` and later; the file is cut to what remains, also of zeros behind its
+    /// entries.
     pub(crate) fn truncate_to(&self, offset: i64) -> Result<(), StorageError> {
         self.with(|loaded| {
             self.write_pending(loaded)?;

@@ -175,7 +175,8 @@ impl TransactionIndex {
     }
 }
 
-/// All entries of a transaction index file. An entry cut short at the end is left out; one that cannot be is an error.
+/// All entries of a transaction index file. An entry cut short at the end is left out; one that cannot be is
+/// an error.
 pub fn read_transaction_index(file: &dyn File) -> io::Result<Vec<AbortedTransaction>> {
     read_entries(file, 0..file.size()?)
 }

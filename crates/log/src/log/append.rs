@@ -21,7 +21,8 @@ pub struct LeaderAppend {
     pub origin: AppendOrigin,
     /// The time.
     pub now_ms: i64,
-    /// Whether the transaction protocol is the one that bumps epochs: markers must be newer than the data (KIP-890).
+    /// Whether the transaction protocol is the one that bumps epochs: markers must be newer than the data
+    /// (KIP-890).
     pub is_transaction_v2: bool,
     /// `None`: transactions are not verified. `Some`: the first batch of a transaction needs this guard.
     pub verification: Option<Option<VerificationGuard>>,
@@ -62,7 +63,8 @@ pub struct Appended {
 pub enum FlushDue {
     /// No.
     No,
-    /// A segment was finished: it should be flushed in the background, up to this offset, so that recovery stays short.
+    /// A segment was finished: it should be flushed in the background, up to this offset, so that recovery
+    /// stays short.
     UpTo(i64),
     /// `flush.messages` is reached: the append should be answered after a flush up to this offset.
     BeforeAnswer(i64),
@@ -113,8 +115,8 @@ pub enum AppendError {
 }
 
 impl Log {
-    /// Appends batches that passed validation, giving them offsets from the log end on. All or none are appended.
-    /// Several batches are written with one call.
+    /// Appends batches that passed validation, giving them offsets from the log end on. All or none are
+    /// appended. Several batches are written with one call.
     pub fn append_as_leader(
         &self,
         batches: &[AcceptedBatch<'_>],
@@ -133,8 +135,9 @@ impl Log {
         self.append(&mut state, &batches, Rules { origin, is_transaction_v2, verification }, how.now_ms)
     }
 
-    /// Appends a copy of the leader's batches with the offsets and epochs they have. A batch cut short at the end is left
-    /// out, as is all from a batch on whose epoch is above `leader_epoch`: the leader's log was not meant yet.
+    /// Appends a copy of the leader's batches with the offsets and epochs they have. A batch cut short at the
+    /// end is left out, as is all from a batch on whose epoch is above `leader_epoch`: the leader's log was
+    /// not meant yet.
     pub fn append_as_follower(
         &self,
         bytes: &[u8],

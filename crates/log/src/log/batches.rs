@@ -63,8 +63,8 @@ impl<'a> Batches<'a> {
         if stamped.batches.is_empty() { Err(AppendError::Empty) } else { Ok(stamped) }
     }
 
-    /// The leader's batches as a follower got them, each verified, up to one of an epoch above `leader_epoch`. Logs of old clusters
-    /// may begin with message sets of magic 0 and 1.
+    /// The leader's batches as a follower got them, each verified, up to one of an epoch above
+    /// `leader_epoch`. Logs of old clusters may begin with message sets of magic 0 and 1.
     pub(super) fn copied(
         bytes: &'a [u8],
         log_end_offset: i64,

@@ -1,4 +1,4 @@
-//! Flushing with group commit: who waits for a flush while one is under way shares the next one.
+//! Flushing with group commit: all callers that arrive during a flush share the next one.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -76,8 +76,9 @@ impl Drop for Exclusion<'_> {
 }
 
 impl Log {
-    /// Makes everything below `offset` durable and blocks until it is. Callers that come while another one syncs wait for
-    /// it, and one of them then syncs for all. A failed sync ends all changes to the log: what the device has is unknown.
+    /// Makes everything below `offset` durable and blocks until it is. Callers that come while another one
+    /// syncs wait for it, and one of them then syncs for all. A failed sync ends all changes to the log: what
+    /// the device has is unknown.
     pub fn flush(&self, offset: i64) -> Result<Flushed, StorageError> {
         let offset = offset.min(self.log_end_offset());
         let done = |recovery_point| Flushed { recovery_point, did_sync: false };
@@ -126,9 +127,9 @@ impl Log {
         unsynced.into_iter().try_for_each(|offset| super::snapshots::sync(&self.home, offset))
     }
 
-    /// Ends all changes and gives the files the form that they keep. With `sync` everything is durable on return;
-    /// without, a sync of the whole volume has to follow before the stop counts as clean. Returns whether anything was
-    /// written since the log was opened, and so needed this.
+    /// Ends all changes and gives the files the form that they keep. With `sync` everything is durable on
+    /// return; without, a sync of the whole volume has to follow before the stop counts as clean. Returns
+    /// whether anything was written since the log was opened, and so needed this.
     pub fn close(&self, sync: bool) -> Result<bool, StorageError> {
         let exclusion = self.flush.exclude();
         let mut guard = self.lock();

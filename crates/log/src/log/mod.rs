@@ -1,18 +1,19 @@
 //! One partition's log.
 //!
-//! All methods take `&self` and may be called from any thread. Changes are serialized by one short lock. Reads take no
-//! lock: they work on an immutable view of the segments and on published ends.
+//! All methods take `&self` and may be called from any thread. Changes are serialized by one short lock.
+//! Reads take no lock: they work on an immutable view of the segments and on published ends.
 //!
-//! Which calls may block on the disk: appends write into the page cache (and stall when the disk cannot keep up); reads
-//! look up places with small reads; [`Log::flush`], [`Log::close`], truncation, deletion and opening wait for the disk and belong on
-//! a helper thread.
+//! Which calls may block on the disk: appends write into the page cache (and stall when the disk cannot keep
+//! up); reads look up places with small reads; [`Log::flush`], [`Log::close`], truncation, deletion and
+//! opening wait for the disk and belong on a helper thread.
 //!
 //! Invariants:
 //! - `log start ≤ high watermark ≤ log end`, `last stable ≤ high watermark`, `recovery point ≤ log end`;
-//! - segments are contiguous: what is behind a segment's last batch begins at the next one's base offset or later;
+//! - segments are contiguous: what is behind a segment's last batch begins at the next one's base offset or
+//!   later;
 //! - the last segment is the only one that grows, and there always is one;
-//! - below the recovery point, log, leader epochs and names are on the device, and so are all index entries that were
-//!   written; entries may be missing, but none is wrong.
+//! - below the recovery point, log, leader epochs and names are on the device, and so are all index entries
+//!   that were written; entries may be missing, but none is wrong.
 
 mod append;
 mod batches;
@@ -82,7 +83,8 @@ pub struct Log {
     is_uncleanable: AtomicBool,
     /// The segment that was said last to be kept by times in the future, by its base offset; −1 for none.
     kept_by_future: AtomicI64,
-    /// A write or sync failed in a way that leaves unknown what is on the device: nothing more may be written.
+    /// A write or sync failed in a way that leaves unknown what is on the device: nothing more may be
+    /// written.
     is_failed: AtomicBool,
 }
 
@@ -138,8 +140,8 @@ impl Log {
         self.high_watermark().min(self.first_unstable_offset.load(Ordering::Acquire))
     }
 
-    /// Where records are missing that a loss of power took from the middle of the log. Another replica may have them: whoever follows one
-    /// goes on here.
+    /// Where records are missing that a loss of power took from the middle of the log. Another replica may
+    /// have them: whoever follows one goes on here.
     pub fn first_missing_offset(&self) -> Option<i64> {
         let gap = self.gap.load(Ordering::Acquire);
         (self.log_start_offset()..NO_GAP).contains(&gap).then_some(gap)
@@ -156,7 +158,8 @@ impl Log {
         self.flush.recovery_point()
     }
 
-    /// The offset from which the log has to be verified after a crash. What is missing is found by that again, until it is there.
+    /// The offset from which the log has to be verified after a crash. What is missing is found by that
+    /// again, until it is there.
     pub fn verified_to(&self) -> i64 {
         self.recovery_point().min(self.first_missing_offset().unwrap_or(i64::MAX))
     }
@@ -176,8 +179,9 @@ impl Log {
         Some((old, offset))
     }
 
-    /// Begins the epoch of a leader: who appends for an earlier one is refused from now on. `is_alone` says that there are no other
-    /// replicas: what is appended raises the high watermark, unless it has to be flushed first, and nobody has what is missing here.
+    /// Begins the epoch of a leader: who appends for an earlier one is refused from now on. `is_alone` says
+    /// that there are no other replicas: what is appended raises the high watermark, unless it has to be
+    /// flushed first, and nobody has what is missing here.
     pub fn begin_epoch(&self, leader_epoch: i32, is_alone: bool) {
         let mut state = self.state.lock();
         (state.leader_epoch, state.is_alone) = (leader_epoch, is_alone);
@@ -207,8 +211,8 @@ impl Log {
         Some((old, offset))
     }
 
-    /// Sets the high watermark, also backwards: to what a checkpoint or a new leader says. Returns what it is now, which
-    /// is between log start and log end.
+    /// Sets the high watermark, also backwards: to what a checkpoint or a new leader says. Returns what it is
+    /// now, which is between log start and log end.
     pub fn set_high_watermark(&self, offset: i64) -> i64 {
         let mut state = self.state.lock();
         self.set_high_watermark_locked(&mut state, offset)
@@ -276,7 +280,8 @@ impl Log {
         self.state.lock().producers.len()
     }
 
-    /// Forgets producers that wrote nothing for the time that the settings say, unless their transaction is open.
+    /// Forgets producers that wrote nothing for the time that the settings say, unless their transaction is
+    /// open.
     pub fn remove_expired_producers(&self, now_ms: i64) {
         let expired_before_ms = now_ms.saturating_sub(self.config.load().producer_id_expiration_ms);
         self.state.lock().producers.remove_expired(expired_before_ms);
@@ -287,8 +292,9 @@ impl Log {
         self.state.lock().producers.has_ongoing_transaction(producer_id, producer_epoch)
     }
 
-    /// Begins the verification of a transaction whose first batch has this header (KIP-890). `None` when the transaction is
-    /// open already and needs none. The guard is passed on with the append, after the coordinator confirmed.
+    /// Begins the verification of a transaction whose first batch has this header (KIP-890). `None` when the
+    /// transaction is open already and needs none. The guard is passed on with the append, after the
+    /// coordinator confirmed.
     pub fn start_verification(
         &self,
         header: &klamm_records::BatchHeader,
@@ -302,7 +308,8 @@ impl Log {
         Some(state.producers.verifications().start(header, supports_epoch_bump, now_ms))
     }
 
-    /// The aborted transactions that have records from `start_offset` up to `end_offset`, in the order of their markers.
+    /// The aborted transactions that have records from `start_offset` up to `end_offset`, in the order of
+    /// their markers.
     pub fn aborted_transactions(
         &self,
         start_offset: i64,

@@ -35,7 +35,8 @@ pub struct LogOpening {
     pub recovery_point: i64,
     /// Whether the last stop was clean, so that nothing needs to be verified.
     pub was_clean: bool,
-    /// Whether offsets that are missing between segments are known to be lost ones: the log was never compacted.
+    /// Whether offsets that are missing between segments are known to be lost ones: the log was never
+    /// compacted.
     pub is_contiguous: bool,
     /// The time.
     pub now_ms: i64,
@@ -48,8 +49,9 @@ pub struct RecoveryReport {
     pub segments_verified: usize,
     /// Where the log was cut, if it was.
     pub truncation: Option<Truncation>,
-    /// The first offset that is missing between segments that were not flushed, in a log that is not compacted: a loss of power took the end
-    /// of the one before. What is behind is kept, and may be all there is.
+    /// The first offset that is missing between segments that were not flushed, in a log that is not
+    /// compacted: a loss of power took the end of the one before. What is behind is kept, and may be all
+    /// there is.
     pub gap: Option<i64>,
     /// Everything else that was found wrong and put right, each in a sentence.
     pub repairs: Vec<String>,
@@ -87,9 +89,9 @@ impl fmt::Display for RecoveryReport {
 }
 
 impl Log {
-    /// Opens the log in an existing folder. After an unclean stop, batches from the recovery point on are verified, the log is
-    /// cut at the first bad one, and indexes, producer state and leader epochs are made to agree with what is left.
-    /// The high watermark starts at the log start.
+    /// Opens the log in an existing folder. After an unclean stop, batches from the recovery point on are
+    /// verified, the log is cut at the first bad one, and indexes, producer state and leader epochs are made
+    /// to agree with what is left. The high watermark starts at the log start.
     pub fn open(
         disk: Arc<dyn Disk>,
         files: Arc<OpenFiles>,
@@ -107,7 +109,8 @@ impl Log {
             report: &mut report,
         };
         let (segments, producers) = recovery.run(&listing)?;
-        // A log that has records got them after its topic's id was synced, unless a stop came that was not clean.
+        // A log that has records got them after its topic's id was synced, unless a stop came that was not
+        // clean.
         if !opening.was_clean || segments.iter().all(|segment| segment.size() == 0) {
             home.topic_id_changed();
         }
@@ -217,7 +220,8 @@ impl Listing {
         Ok(listing)
     }
 
-    /// The segments in the files; where each ends is what the next one's base says, or for the last its own batches.
+    /// The segments in the files; where each ends is what the next one's base says, or for the last its own
+    /// batches.
     pub(super) fn segments(&self, home: &Arc<Home>) -> Segments {
         let next_offsets = self.logs.keys().skip(1).copied().chain([i64::MAX]);
         let segment = |((base, size), next): ((&i64, &u64), i64)| {
@@ -233,8 +237,8 @@ fn list(home: &Home) -> Result<Vec<String>, StorageError> {
     Ok(entries.into_iter().filter(|entry| !entry.is_dir).map(|entry| entry.name).collect())
 }
 
-/// A compaction was interrupted. Unfinished segments (`.cleaned`) go; finished ones (`.swap`) take the place of those they
-/// were made from.
+/// A compaction was interrupted. Unfinished segments (`.cleaned`) go; finished ones (`.swap`) take the place
+/// of those they were made from.
 fn finish_swaps(home: &Home, names: &[String], report: &mut RecoveryReport) -> Result<(), StorageError> {
     let parsed: Vec<_> = names.iter().filter_map(|name| Some((name, parse_file_name(name)?))).collect();
     let cleaned = parsed.iter().filter(|(_, (_, _, suffix))| *suffix == CLEANED_SUFFIX);
@@ -267,7 +271,8 @@ fn finish_swaps(home: &Home, names: &[String], report: &mut RecoveryReport) -> R
     Ok(())
 }
 
-/// The log file had taken its place already when the stop came. Its indexes follow; those without a log file are of no use.
+/// The log file had taken its place already when the stop came. Its indexes follow; those without a log file
+/// are of no use.
 fn finish_renames(
     home: &Home,
     parsed: &[(&String, (i64, FileKind, &str))],

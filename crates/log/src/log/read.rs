@@ -21,14 +21,15 @@ pub struct Slice {
     pub end_offset: i64,
     /// Where the next read may begin without a search, if it goes on right behind this one.
     pub next: Option<ReadHint>,
-    /// Whether there are more batches below the bound than this slice has: they did not fit, or are in the next segment.
+    /// Whether there are more batches below the bound than this slice has: they did not fit, or are in the
+    /// next segment.
     pub has_more: bool,
 }
 
 /// A range of a log file: whole batches, of which the first may begin before the offset that was asked for.
 ///
-/// A client takes a piece of a batch without a whole one before it for a record that is larger than it allows. It then fails, or
-/// skips the record.
+/// A client takes a piece of a batch without a whole one before it for a record that is larger than it
+/// allows. It then fails, or skips the record.
 #[derive(Clone, Debug)]
 pub struct FileSlice {
     /// The file, open as long as this lives.
@@ -39,7 +40,8 @@ pub struct FileSlice {
     pub length: usize,
 }
 
-/// Remembers where a read ended. It is checked, so an outdated one costs only the search it should have saved.
+/// Remembers where a read ended. It is checked, so an outdated one costs only the search it should have
+/// saved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadHint {
     segment: u64,
@@ -66,11 +68,12 @@ pub enum ReadError {
 }
 
 impl Log {
-    /// The batches from the one that holds `offset` on, up to but without the one that holds `end_offset` (the high
-    /// watermark, the last stable offset, or the log end), as many as fit into `bytes_max`. With `min_one_batch` the first
-    /// batch is returned even if it is larger.
+    /// The batches from the one that holds `offset` on, up to but without the one that holds `end_offset`
+    /// (the high watermark, the last stable offset, or the log end), as many as fit into `bytes_max`. With
+    /// `min_one_batch` the first batch is returned even if it is larger.
     ///
-    /// Reads at most a few small pieces of index and log; none when the hint is good and all that is there is wanted.
+    /// Reads at most a few small pieces of index and log; none when the hint is good and all that is there is
+    /// wanted.
     pub fn read(
         &self,
         offset: i64,
@@ -80,7 +83,8 @@ impl Log {
         hint: Option<ReadHint>,
     ) -> Result<Slice, ReadError> {
         match self.read_unguarded(offset, end_offset, bytes_max, min_one_batch, hint) {
-            // The files may be about to be cut, and contradict what was known of them; nothing cuts them while the log is locked.
+            // The files may be about to be cut, and contradict what was known of them; nothing cuts them
+            // while the log is locked.
             Err(ReadError::Storage(error)) if error.may_be_of_a_cut() => self
                 .while_unchanged(|| self.read_unguarded(offset, end_offset, bytes_max, min_one_batch, None)),
             result => result,
@@ -107,8 +111,9 @@ impl Log {
         }
     }
 
-    /// Up to where a [`read`](Self::read) from `offset` on looks at the log file, whatever it finds: for a caller who must not wait for
-    /// the device and makes sure first that this is in memory. `None` when there is nothing to read.
+    /// Up to where a [`read`](Self::read) from `offset` on looks at the log file, whatever it finds: for a
+    /// caller who must not wait for the device and makes sure first that this is in memory. `None` when there
+    /// is nothing to read.
     ///
     /// Reads a piece of the index; nothing when the hint is good.
     pub fn bytes_to_read(

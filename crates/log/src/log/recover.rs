@@ -1,9 +1,10 @@
 //! Making a folder's files agree: which segments there are, where the log ends, and what producers are known.
 //!
-//! A power loss may take the end of a segment that was not flushed and leave the next one. Only where a log is known never to
-//! have been compacted (the metadata log) is such a hole between segments a reason to cut: applying what is behind it would be
-//! wrong. In a partition's log a hole may be what compaction left, by this topic's settings or by earlier ones, and
-//! nothing in the files tells; cutting there would destroy flushed records. So those behind the hole are kept, as Kafka does.
+//! A power loss may take the end of a segment that was not flushed and leave the next one. Only where a log
+//! is known never to have been compacted (the metadata log) is such a hole between segments a reason to cut:
+//! applying what is behind it would be wrong. In a partition's log a hole may be what compaction left, by
+//! this topic's settings or by earlier ones, and nothing in the files tells; cutting there would destroy
+//! flushed records. So those behind the hole are kept, as Kafka does.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -61,8 +62,8 @@ impl Recovery<'_> {
         }
     }
 
-    /// A segment below the recovery point without an index was not closed as it should have been: its indexes are
-    /// made anew from its batches. On a full disk the segment goes without.
+    /// A segment below the recovery point without an index was not closed as it should have been: its indexes
+    /// are made anew from its batches. On a full disk the segment goes without.
     fn restore_indexes(&mut self, segments: &mut Segments, listing: &Listing) -> Result<(), StorageError> {
         let unflushed = self.first_unflushed(segments);
         for segment in &mut segments[..unflushed] {
@@ -85,7 +86,8 @@ impl Recovery<'_> {
         has_room(self.home.disk(), &self.home.path())
     }
 
-    /// The first segment that may hold more than what was flushed: all from the one with the recovery point on.
+    /// The first segment that may hold more than what was flushed: all from the one with the recovery point
+    /// on.
     fn first_unflushed(&self, segments: &Segments) -> usize {
         match self.opening.was_clean {
             true => segments.len().saturating_sub(1),
@@ -93,7 +95,8 @@ impl Recovery<'_> {
         }
     }
 
-    /// Finds the log end: after a clean stop by the last segment's index, else by verifying what may not be flushed.
+    /// Finds the log end: after a clean stop by the last segment's index, else by verifying what may not be
+    /// flushed.
     fn recover_tail(&mut self, segments: &mut Segments) -> Result<ProducerStates, StorageError> {
         let Some(last) = segments.last() else {
             return Ok(ProducerStates::starting_at(self.opening.log_start_offset));
@@ -107,8 +110,8 @@ impl Recovery<'_> {
                     segments.push(Arc::new(last));
                     return self.producers_at(segments, next_offset);
                 }
-                // A clean stop leaves nothing torn: this is a damaged disk. A log of which every record counts for those behind it must
-                // not go on without them.
+                // A clean stop leaves nothing torn: this is a damaged disk. A log of which every record
+                // counts for those behind it must not go on without them.
                 Err(e) if e.is_damage() && !self.opening.is_contiguous => {
                     self.report.repairs.push(format!("{e}: the segment is verified"))
                 }
@@ -153,7 +156,8 @@ impl Recovery<'_> {
         Ok(states)
     }
 
-    /// Whether records are missing between segments that were not flushed, and not by compaction; or there twice.
+    /// Whether records are missing between segments that were not flushed, and not by compaction; or there
+    /// twice.
     fn hole(&self, before: &[Arc<Segment>], segment: &Segment) -> Option<String> {
         let (expected, _) = before.last()?.end();
         let base_offset = segment.base_offset();
@@ -197,7 +201,8 @@ impl Recovery<'_> {
         let epochs = &mut *self.epochs;
         let recovered = segment.recover(start, index_interval_bytes, |batch, bytes| {
             let Some(header) = &batch.header else { return Ok(()) };
-            // An epoch in the checkpoint may be one that was cut off meanwhile. What is behind it is read as well.
+            // An epoch in the checkpoint may be one that was cut off meanwhile. What is behind it is read as
+            // well.
             if epochs.epoch_for_offset(header.base_offset) != Some(header.partition_leader_epoch) {
                 epochs.assign(header.partition_leader_epoch, header.base_offset);
             }
@@ -315,7 +320,8 @@ pub(super) struct ProducerLoader<'a> {
 }
 
 impl ProducerLoader<'_> {
-    /// The state at `offset`, and the snapshots at most there. Damaged snapshots are removed, and told in `repairs`.
+    /// The state at `offset`, and the snapshots at most there. Damaged snapshots are removed, and told in
+    /// `repairs`.
     pub(super) fn load(
         &self,
         snapshots: &mut Snapshots,

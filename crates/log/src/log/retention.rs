@@ -26,8 +26,8 @@ pub(super) struct Deletion {
 }
 
 impl Log {
-    /// Moves the log start up to `offset`, at most to the high watermark. Whether it moved. Segments below go with the
-    /// next [`delete_old_segments`](Self::delete_old_segments).
+    /// Moves the log start up to `offset`, at most to the high watermark. Whether it moved. Segments below go
+    /// with the next [`delete_old_segments`](Self::delete_old_segments).
     pub fn advance_log_start(&self, offset: i64) -> bool {
         let mut state = self.lock();
         self.advance_log_start_locked(&mut state, offset.min(self.high_watermark()))
@@ -46,8 +46,9 @@ impl Log {
     }
 
     /// Takes segments out of the log that the settings allow to delete: all below the log start, and with
-    /// `cleanup.policy=delete` those that are too old or exceed the size. Nothing above the high watermark goes. The files
-    /// are renamed now and removed by [`remove_deleted_files`](Self::remove_deleted_files) when their time has come.
+    /// `cleanup.policy=delete` those that are too old or exceed the size. Nothing above the high watermark
+    /// goes. The files are renamed now and removed by [`remove_deleted_files`](Self::remove_deleted_files)
+    /// when their time has come.
     pub fn delete_old_segments(&self, now_ms: i64) -> Result<DeletedSegments, StorageError> {
         let mut state = self.lock();
         let count = self.deletable(now_ms)?;
@@ -89,7 +90,8 @@ impl Log {
         Ok(count)
     }
 
-    /// Says once of each segment that records with times in the future keep it, and all behind it, from being deleted by age.
+    /// Says once of each segment that records with times in the future keep it, and all behind it, from being
+    /// deleted by age.
     fn warn_of_future(&self, segment: &Segment, now_ms: i64) -> Result<(), StorageError> {
         let ahead_ms = segment.max_timestamp()?.timestamp.saturating_sub(now_ms);
         let base_offset = segment.base_offset();
@@ -155,7 +157,8 @@ impl Log {
         Ok(self.lock().deletions.iter().map(|deletion| deletion.due_ms).min())
     }
 
-    /// Removes every file of the log, and the folder. For a folder that was renamed for deletion; the log is closed by it.
+    /// Removes every file of the log, and the folder. For a folder that was renamed for deletion; the log is
+    /// closed by it.
     pub fn remove(&self) -> Result<(), StorageError> {
         let _exclusion = self.flush.exclude();
         let mut state = self.lock();

@@ -14,7 +14,8 @@ use crate::producers::{ProducerState, ProducerStates, read_snapshot, snapshot};
 #[derive(Debug, Default)]
 pub(super) struct Snapshots {
     offsets: BTreeSet<i64>,
-    /// The offset that the state was at when it was loaded or a snapshot taken: another one there would say the same.
+    /// The offset that the state was at when it was loaded or a snapshot taken: another one there would say
+    /// the same.
     last_offset: i64,
     unsynced: BTreeSet<i64>,
 }
@@ -82,7 +83,8 @@ impl Snapshots {
         home.remove_file(&file_name(offset, FileKind::Snapshot))
     }
 
-    /// Of the snapshots that belong to no segment only the newest is of use, and only if it is beyond all segments' bases.
+    /// Of the snapshots that belong to no segment only the newest is of use, and only if it is beyond all
+    /// segments' bases.
     pub(super) fn remove_strays(&mut self, home: &Home, base_offsets: &[i64]) -> Result<(), StorageError> {
         let newest = self.offsets.last().copied();
         self.retain(home, |offset| base_offsets.binary_search(&offset).is_ok() || Some(offset) == newest)

@@ -35,7 +35,8 @@ impl Log {
         result.map(|()| true).map_err(|e| self.failed(e))
     }
 
-    /// Removes everything; the log is empty at `offset` and begins at `log_start_offset`, which is not above it.
+    /// Removes everything; the log is empty at `offset` and begins at `log_start_offset`, which is not above
+    /// it.
     pub fn truncate_fully_and_start_at(
         &self,
         offset: i64,
@@ -70,7 +71,8 @@ impl Log {
         let epochs_changed = self.epochs.write().truncate_from_end(offset);
         self.reload_producers(state, offset, now_ms)?;
         self.set_high_watermark_locked(state, self.high_watermark());
-        // Should the machine stop before the next flush, the epochs and snapshots that were cut must not come back.
+        // Should the machine stop before the next flush, the epochs and snapshots that were cut must not come
+        // back.
         if epochs_changed {
             self.save_epochs(true)?;
         }

@@ -1,7 +1,7 @@
 //! Checking batches against producer state before they are written.
 //!
-//! The checks work on copies of the producers concerned ([`Staged`]), which replace the state only after the write
-//! succeeded. A batch without a producer id is not looked at.
+//! The checks work on copies of the producers concerned ([`Staged`]), which replace the state only after the
+//! write succeeded. A batch without a producer id is not looked at.
 
 use klamm_protocol::control_record::ControlRecord;
 use klamm_records::{BatchHeader, NO_PRODUCER_EPOCH, RecordIter};
@@ -132,7 +132,8 @@ pub(crate) struct Rules {
     pub(crate) origin: AppendOrigin,
     /// Markers must be of a newer epoch than the data (KIP-890).
     pub(crate) is_transaction_v2: bool,
-    /// `Some` when the first batch of a transaction must be verified with the coordinator, with the guard if any.
+    /// `Some` when the first batch of a transaction must be verified with the coordinator, with the guard if
+    /// any.
     pub(crate) verification: Option<Option<VerificationGuard>>,
 }
 

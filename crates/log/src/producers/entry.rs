@@ -1,4 +1,4 @@
-//! What is known of one producer.
+//! The state of one producer.
 
 use klamm_records::{BatchHeader, NO_PRODUCER_EPOCH, NO_SEQUENCE, NO_TIMESTAMP, increment_sequence};
 

@@ -1,10 +1,12 @@
-//! Producer state of a partition: what makes producers idempotent and transactions visible as a whole.
+//! Producer state of a partition. It makes producers idempotent and transactions atomic.
 //!
-//! For each producer: its epoch, its last batches, and the offset where its open transaction began. For the partition:
-//! the open transactions and those whose marker is not replicated yet, which together decide the last stable offset.
+//! For each producer: its epoch, its last batches, and the offset where its open transaction began. For the
+//! partition: the open transactions and those whose marker is not replicated yet, which together decide the
+//! last stable offset.
 //!
 //! Invariants ([`ProducerStates::check_invariants`]):
-//! - state is changed only by what is in the log, in its order, so a rebuild from any snapshot gives the same;
+//! - state is changed only by what is in the log, in its order, so a rebuild from any snapshot gives the
+//!   same;
 //! - the open transactions are exactly those that producers have open;
 //! - the snapshot at offset `n` holds the effect of all batches below `n`.
 

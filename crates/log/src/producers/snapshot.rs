@@ -1,7 +1,7 @@
 //! Producer snapshots: the `.snapshot` files.
 //!
-//! An int16 version and a ProducerSnapshot, whose first field is the CRC-32C of what follows it. Of each producer
-//! only the last batch is kept.
+//! An int16 version and a ProducerSnapshot, whose first field is the CRC-32C of what follows it. Of each
+//! producer only the last batch is kept.
 
 use klamm_protocol::messages::producer_snapshot::{ProducerEntry, ProducerSnapshot};
 use klamm_protocol::{Decode, Encode, Reader, Writer};

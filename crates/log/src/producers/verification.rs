@@ -1,7 +1,7 @@
 //! Verification of transactions with their coordinator before their first batch (KIP-890).
 //!
-//! A guard is handed out before the coordinator is asked and must still be the current one when the batch comes: a marker
-//! that was written in between makes it worthless.
+//! A guard is handed out before the coordinator is asked and must still be the current one when the batch
+//! comes: a marker that was written in between makes it worthless.
 
 use std::collections::BTreeMap;
 
@@ -83,7 +83,8 @@ impl Verifications {
         Ok(())
     }
 
-    /// A transactional batch or a marker was written: the guard has done its duty, unless it is for the next transaction.
+    /// A transactional batch or a marker was written: the guard has done its duty, unless it is for the next
+    /// transaction.
     pub(super) fn forget_used(&mut self, producer: &StagedProducer) {
         let state = &producer.state;
         let is_for_next = |entry: &Verification| {

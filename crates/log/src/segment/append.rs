@@ -39,8 +39,8 @@ impl Appender {
 }
 
 impl Segment {
-    /// Writes batches behind the end and publishes them. On an error nothing was appended: a part that was written is
-    /// cut off, and if even that fails, the next append writes over it.
+    /// Writes batches behind the end and publishes them. On an error nothing was appended: a part that was
+    /// written is cut off, and if even that fails, the next append writes over it.
     pub(crate) fn append(
         &self,
         appender: &mut Appender,
@@ -90,7 +90,8 @@ impl Segment {
         }
     }
 
-    /// Whether a segment of its own must begin for `bytes` more, up to `last_offset`, with this largest timestamp.
+    /// Whether a segment of its own must begin for `bytes` more, up to `last_offset`, with this largest
+    /// timestamp.
     pub(crate) fn should_roll(
         &self,
         appender: &mut Appender,
@@ -122,8 +123,8 @@ impl Segment {
         Ok(*appender.first_timestamp.insert(first))
     }
 
-    /// Whether the segment is older than allowed, less a share of the jitter that is its own, so that many logs do not
-    /// roll at once.
+    /// Whether the segment is older than allowed, less a share of the jitter that is its own, so that many
+    /// logs do not roll at once.
     fn is_old(&self, waited_ms: i64, config: &LogConfig) -> bool {
         let jitter_max = config.segment_jitter_ms.min(config.segment_ms).max(0);
         if waited_ms <= config.segment_ms - jitter_max {

@@ -1,8 +1,8 @@
 //! A segment: one log file with its indexes.
 //!
-//! Only the last segment of a log grows, and only under the log's append lock. Readers need no lock: what they may read
-//! ends at the published end, and everything below it never changes. Where content has to change (truncation), the
-//! log puts a new `Segment` over the same files into its view, with an id of its own.
+//! Only the last segment of a log grows, and only under the log's append lock. Readers need no lock: they
+//! read up to the published end, and bytes below it never change. For a truncation the log puts a new
+//! `Segment` over the same files into its view, with an id of its own.
 
 mod append;
 mod recover;
@@ -122,12 +122,13 @@ impl Segment {
         if timestamp != UNKNOWN_TIMESTAMP {
             return Ok(TimestampOffset { timestamp, offset });
         }
-        // A segment that was finished has it in its last entry. It is not kept here, since only the writer stores.
+        // A segment that was finished has it in its last entry. It is not kept here, since only the writer
+        // stores.
         self.time_index.last()
     }
 
-    /// Makes everything durable that readers can see. Index entries that still wait in memory may wait on: without them
-    /// recovery only begins a little earlier, and most flushes sync a single file.
+    /// Makes everything durable that readers can see. Index entries that still wait in memory may wait on:
+    /// without them recovery only begins a little earlier, and most flushes sync a single file.
     pub(crate) fn sync(&self) -> Result<(), StorageError> {
         self.log.sync()?;
         self.offset_index.file().sync()?;

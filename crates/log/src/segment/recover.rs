@@ -41,8 +41,8 @@ pub(crate) struct Recovered {
 impl Segment {
     /// Where recovery must begin for everything from `offset` on to be verified.
     ///
-    /// Below the recovery point the log is on the device, so the indexes may be believed if they are in order and the batch
-    /// that they name is really there. Otherwise the whole segment is verified.
+    /// Below the recovery point the log is on the device, so the indexes may be believed if they are in order
+    /// and the batch that they name is really there. Otherwise the whole segment is verified.
     pub(crate) fn recovery_start(&self, offset: i64) -> RecoveryStart {
         let from_index = || {
             let entry = self.offset_index.lookup(offset - 1).ok().filter(|entry| entry.position > 0)?;
@@ -60,9 +60,10 @@ impl Segment {
         from_index().unwrap_or(beginning)
     }
 
-    /// Verifies every batch from `start` on, makes the indexes anew from there, and cuts the log at the first batch that
-    /// is not whole, intact and in order. `visit` sees each batch that is kept; the transaction index is its business. Without an interval
-    /// the disk has no room for indexes: the segment goes without until a later start.
+    /// Verifies every batch from `start` on, makes the indexes anew from there, and cuts the log at the first
+    /// batch that is not whole, intact and in order. `visit` sees each batch that is kept; the transaction
+    /// index is its business. Without an interval the disk has no room for indexes: the segment goes without
+    /// until a later start.
     pub(crate) fn recover(
         &self,
         start: RecoveryStart,
@@ -125,7 +126,8 @@ impl Segment {
         (kept.size, kept.next_offset) = (batch.end(), batch.next_offset());
     }
 
-    /// Makes the offset and time index anew from the headers. An error leaves the indexes empty and the log as it is.
+    /// Makes the offset and time index anew from the headers. An error leaves the indexes empty and the log
+    /// as it is.
     pub(crate) fn rebuild_indexes(&self, index_interval_bytes: u64) -> Result<(), StorageError> {
         self.offset_index.clear()?;
         self.time_index.clear()?;
@@ -146,7 +148,8 @@ impl Segment {
         self.time_index.finish()
     }
 
-    /// The same segment without its offset and time index. The next start misses the first and makes both anew.
+    /// The same segment without its offset and time index. The next start misses the first and makes both
+    /// anew.
     pub(crate) fn without_indexes(&self, home: &Arc<Home>) -> Result<Self, StorageError> {
         self.remove_indexes()?;
         let largest = self.largest_timestamp_in(self.size())?;
@@ -188,8 +191,9 @@ impl Segment {
         self.time_index.finish()
     }
 
-    /// Cuts the files before the batch that holds `offset`; returns the end and the largest timestamp of what remains.
-    /// This object stays as it was, for readers that still have it; the log goes on with another one.
+    /// Cuts the files before the batch that holds `offset`; returns the end and the largest timestamp of what
+    /// remains. This object stays as it was, for readers that still have it; the log goes on with another
+    /// one.
     pub(crate) fn truncate_to(&self, offset: i64) -> Result<((i64, u64), TimestampOffset), StorageError> {
         let (next_offset, size) = self.end();
         let position = self.locate(offset, size)?.map_or(size, |batch| batch.position);
@@ -203,8 +207,8 @@ impl Segment {
         Ok(((next_offset.min(offset), position), largest))
     }
 
-    /// Durably, before anything is written behind the cut: a power loss could bring back what was cut off, behind records that
-    /// replaced its beginning.
+    /// Durably, before anything is written behind the cut: a power loss could bring back what was cut off,
+    /// behind records that replaced its beginning.
     fn cut_log(&self, size: u64) -> Result<(), StorageError> {
         self.log.set_size(size)?;
         self.log.sync()

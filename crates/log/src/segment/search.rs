@@ -35,8 +35,8 @@ impl Segment {
         self.first_from(position, size, |_| true)
     }
 
-    /// The end of the last batch that is whole between `start`, where one begins, and `bound`: its position, and an offset above
-    /// all before it. `None` if not even the first batch is whole there.
+    /// The end of the last batch that is whole between `start`, where one begins, and `bound`: its position,
+    /// and an offset above all before it. `None` if not even the first batch is whole there.
     pub(crate) fn last_end_within(
         &self,
         start: u64,
@@ -58,7 +58,8 @@ impl Segment {
         }
     }
 
-    /// The last batch in the index that begins at `position` or before it, unless the index or the file is damaged there.
+    /// The last batch in the index that begins at `position` or before it, unless the index or the file is
+    /// damaged there.
     fn last_batch_before(&self, position: u64, size: u64) -> Result<Option<BatchEntry>, StorageError> {
         let found = self.offset_index.last_at_or_before(position).and_then(|entry| match entry {
             Some(entry) if entry.position < size => {

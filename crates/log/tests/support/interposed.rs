@@ -1,4 +1,5 @@
-//! A simulated disk on which something else happens in the middle of an operation: what another thread would do just then.
+//! A simulated disk on which something else happens in the middle of an operation: what another thread would
+//! do just then.
 
 use std::fmt;
 use std::io::{self, IoSlice};

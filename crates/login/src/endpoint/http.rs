@@ -1,4 +1,5 @@
-//! Requests to an identity provider. Redirects are not followed, so that credentials and trust stay with the configured URL.
+//! Requests to an identity provider. Redirects are not followed, so that credentials and trust stay with the
+//! configured URL.
 
 use std::error::Error;
 use std::time::Duration;

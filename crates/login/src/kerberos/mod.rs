@@ -1,7 +1,7 @@
 //! GSSAPI (RFC 4752) with Kerberos, through the system's library and only with the cargo feature `gssapi`.
 //!
-//! The library finds its files by the environment: `KRB5_CONFIG`, `KRB5_KTNAME` for a server's keytab, and `KRB5CCNAME` or
-//! `KRB5_CLIENT_KTNAME` for a client's tickets.
+//! The library finds its files by the environment: `KRB5_CONFIG`, `KRB5_KTNAME` for a server's keytab, and
+//! `KRB5CCNAME` or `KRB5_CLIENT_KTNAME` for a client's tickets.
 
 #[cfg(not(feature = "gssapi"))]
 mod absent;

@@ -1,7 +1,8 @@
 //! Both sides of GSSAPI.
 //!
-//! The client sends its ticket, and the server proves itself if asked to. Then the server offers security layers and the client
-//! chooses one, both in signed messages. Kafka uses no layer, and leaves encryption to TLS.
+//! The client sends its ticket, and the server proves itself if asked to. Then the server offers security
+//! layers and the client chooses one, both in signed messages. Kafka uses no layer, and leaves encryption to
+//! TLS.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! A connection between two requests, and how it is set up: dialled, encrypted, versions agreed on, logged in.
+//! A connection between two requests, and how it is set up: dialled, encrypted, versions agreed on, logged
+//! in.
 
 use std::future::poll_fn;
 use std::io;
@@ -14,7 +15,8 @@ use super::login::{Authenticator, LinkSecurity};
 use super::versions::{self, Versions};
 use crate::{FrameError, Network, Outbound, Stream};
 
-/// The largest answer while a connection is set up. Those to ApiVersions have some hundred bytes for each request.
+/// The largest answer while a connection is set up. Those to ApiVersions have some hundred bytes for each
+/// request.
 const SETUP_FRAME_BYTES_MAX: usize = 1024 * 1024;
 /// The first bytes of the alert with which a TLS listener answers plaintext.
 const TLS_ALERT: [u8; 2] = [0x15, 3];
@@ -31,7 +33,8 @@ pub struct Link {
 }
 
 impl Link {
-    /// Opens a connection, secures it and agrees on versions, all within `timeout`. `client_id` is how this side names itself.
+    /// Opens a connection, secures it and agrees on versions, all within `timeout`. `client_id` is how this
+    /// side names itself.
     ///
     /// # Errors
     /// When the node cannot be reached, does not speak the protocol, or authentication fails.
@@ -115,8 +118,8 @@ impl Link {
         PeerError::Unreadable { peer: self.peer.clone(), api, reason }
     }
 
-    /// One exchange of the set-up. The caller limits its time. The answer may come in version 0 whatever was asked for, as
-    /// that to ApiVersions does.
+    /// One exchange of the set-up. The caller limits its time. The answer may come in version 0 whatever was
+    /// asked for, as that to ApiVersions does.
     pub(super) async fn set_up<R: Request>(
         &mut self,
         request: &R,

@@ -1,7 +1,8 @@
 //! SASL on an outgoing connection: SaslHandshake, then SaslAuthenticate until the mechanism is done.
 //!
-//! A server may limit the session's life. The connection then logs in again before its first request in the last part of that
-//! life (KIP-368). An idle connection sends nothing: the server also accepts a new login after the session has ended.
+//! A server may limit the session's life. The connection then logs in again before its first request in the
+//! last part of that life (KIP-368). An idle connection sends nothing: the server also accepts a new login
+//! after the session has ended.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! Which version of each request to use with a node: the newest that both know.
 //!
-//! The first request is ApiVersions in our newest version. A node that does not know it says so in version 0 and names the
-//! versions it has; then it is asked again (KIP-511).
+//! The first request is ApiVersions in our newest version. A node that does not know it says so in version 0
+//! and names the versions it has; then it is asked again (KIP-511).
 
 use std::collections::BTreeMap;
 

@@ -20,7 +20,8 @@ pub struct TlsAcceptor {
 }
 
 impl TlsAcceptor {
-    /// Reads the key store, and the trust store if `ssl.client.auth` asks for certificates. Waits for the disk.
+    /// Reads the key store, and the trust store if `ssl.client.auth` asks for certificates. Waits for the
+    /// disk.
     ///
     /// # Errors
     /// When a setting or a store cannot be used.
@@ -55,7 +56,8 @@ impl TlsAcceptor {
         self.config.clone()
     }
 
-    /// Runs a handshake in memory with a client that has these settings, without the check of the host name. Waits for the disk.
+    /// Runs a handshake in memory with a client that has these settings, without the check of the host name.
+    /// Waits for the disk.
     ///
     /// # Errors
     /// When either side refuses the other.
@@ -84,8 +86,8 @@ impl TlsAcceptor {
         Ok(())
     }
 
-    /// Runs the handshake. Returns the secured stream, and the distinguished name of the client if it showed a certificate. The
-    /// caller limits the time.
+    /// Runs the handshake. Returns the secured stream, and the distinguished name of the client if it showed
+    /// a certificate. The caller limits the time.
     ///
     /// # Errors
     /// Those of the socket, and a [`TlsFailure`] if one side refuses the other.

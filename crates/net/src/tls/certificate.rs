@@ -1,6 +1,7 @@
 //! Names in certificates.
 //!
-//! Distinguished names are written exactly as Java writes them (RFC 2253), because ACLs and `super.users` hold them as text.
+//! Distinguished names are written exactly as Java writes them (RFC 2253), because ACLs and `super.users`
+//! hold them as text.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -63,7 +64,8 @@ pub(super) fn has_key(der: &[u8], public_key: &[u8]) -> bool {
     own.is_ok_and(|own| own == public_key)
 }
 
-/// Returns whether the common name stands for `host`. As in Java, it counts only in a certificate without DNS names.
+/// Returns whether the common name stands for `host`. As in Java, it counts only in a certificate without DNS
+/// names.
 pub(super) fn common_name_matches(certificate: &Certificate, host: &str) -> bool {
     let is_dns = |name: &GeneralName| matches!(name, GeneralName::DnsName(_));
     if !alternative_names(certificate).is_ok_and(|names| !names.iter().any(is_dns)) {

@@ -43,8 +43,8 @@ impl TlsConnector {
     /// Runs the handshake with the server that was dialled as `host`. The caller limits the time.
     ///
     /// # Errors
-    /// Those of the socket, and a [`TlsFailure`](super::TlsFailure) if one side refuses the other. In TLS 1.3 the server's refusal of
-    /// the client's certificate arrives with the first read.
+    /// Those of the socket, and a [`TlsFailure`](super::TlsFailure) if one side refuses the other. In TLS 1.3
+    /// the server's refusal of the client's certificate arrives with the first read.
     pub async fn connect(&self, stream: Stream, host: &str) -> io::Result<Stream> {
         let name =
             ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).map_err(io::Error::other)?;

@@ -1,7 +1,8 @@
 //! Java's own key store format, version 2.
 //!
-//! After a magic number, the version and a count come the entries: a tag, an alias, a date, and then a certificate, or a protected
-//! key with its chain. The file ends with a SHA-1 digest over the password, a fixed phrase and all bytes before it.
+//! After a magic number, the version and a count come the entries: a tag, an alias, a date, and then a
+//! certificate, or a protected key with its chain. The file ends with a SHA-1 digest over the password, a
+//! fixed phrase and all bytes before it.
 
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, SHA1_OUTPUT_LEN, digest};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -48,7 +49,8 @@ pub(super) fn parse(bytes: &[u8], opening: Opening<'_>) -> Result<Store, StoreEr
     Ok(Store { key: None, certificates: trusted })
 }
 
-/// A protected key is a salt, the key XORed with a chain of digests that starts from the salt, and a digest of the key.
+/// A protected key is a salt, the key XORed with a chain of digests that starts from the salt, and a digest
+/// of the key.
 fn unprotect(der: &[u8], password: &str) -> Result<PrivateKeyDer<'static>, StoreError> {
     let parts = Vec::<AnyRef<'_>>::from_der(der).map_err(|_| MALFORMED)?;
     let [_algorithm, data] = parts[..] else { return Err(MALFORMED) };

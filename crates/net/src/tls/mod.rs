@@ -1,10 +1,12 @@
 //! TLS 1.2 and 1.3 by rustls, configured by Kafka's `ssl.*` settings.
 //!
-//! A [`TlsAcceptor`] secures accepted connections and a [`TlsConnector`] dialled ones. Both are immutable. To reload, compare
-//! [`StoreDigest`]s and build a new one; open connections keep the certificates that they began with.
+//! A [`TlsAcceptor`] secures accepted connections and a [`TlsConnector`] dialled ones. Both are immutable. To
+//! reload, compare [`StoreDigest`]s and build a new one; open connections keep the certificates that they
+//! began with.
 //!
 //! Invariants:
-//! - Sessions are never resumed, so every connection's certificate is checked against the present trust store and time.
+//! - Sessions are never resumed, so every connection's certificate is checked against the present trust store
+//!   and time.
 //! - Renegotiation is refused, and a handshake message has at most 64 KiB.
 
 mod acceptor;

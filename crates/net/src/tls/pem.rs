@@ -1,6 +1,7 @@
 //! Keys and certificates in PEM.
 //!
-//! A value of a properties file has lost its line breaks, so line-based parsers cannot read it. Here white space means nothing.
+//! A value of a properties file has lost its line breaks, so line-based parsers cannot read it. Here white
+//! space means nothing.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

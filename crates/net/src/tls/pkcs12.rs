@@ -1,4 +1,5 @@
-//! PKCS#12 stores and encrypted PKCS#8 keys. They need a dozen ciphers and hashes, hence the cargo feature `pkcs12`.
+//! PKCS#12 stores and encrypted PKCS#8 keys. They need a dozen ciphers and hashes, hence the cargo feature
+//! `pkcs12`.
 
 use super::store::{Opening, Store, StoreError};
 

@@ -1,7 +1,7 @@
 //! Key stores and trust stores.
 //!
-//! A file's first bytes decide its format, not `ssl.keystore.type`: `keytool` has long written PKCS#12 into files that everybody
-//! names `.jks`, and Java reads them under either type.
+//! A file's first bytes decide its format, not `ssl.keystore.type`: `keytool` has long written PKCS#12 into
+//! files that everybody names `.jks`, and Java reads them under either type.
 
 use std::fs::File;
 use std::io::{self, Read};

@@ -1,7 +1,8 @@
 //! An encrypted connection.
 //!
-//! rustls reads 4 KiB at a time, which would cost a system call each. So ciphertext is read in large pieces into a buffer of the
-//! thread, and files are read through the same buffer. An idle connection keeps none of it.
+//! rustls reads 4 KiB at a time, which would cost a system call each. So ciphertext is read in large pieces
+//! into a buffer of the thread, and files are read through the same buffer. An idle connection keeps none of
+//! it.
 //!
 //! Writes are queued until a flush, so that a response's head and its records leave in one system call.
 
@@ -18,7 +19,8 @@ use crate::{FileSlice, Stream};
 
 /// The most that is read or encrypted in one step. It fits a processor's second-level cache twice.
 const STEP_BYTES: usize = 128 * 1024;
-/// Queued bytes from which a write first waits for the socket. With a step, it bounds the memory that a slow reader holds.
+/// Queued bytes from which a write first waits for the socket. With a step, it bounds the memory that a slow
+/// reader holds.
 const QUEUED_BYTES_MAX: usize = 64 * 1024;
 /// The most that is read at once from a peer that has not finished its handshake.
 const HANDSHAKE_READ_BYTES: usize = 16 * 1024;
@@ -53,13 +55,15 @@ impl TlsStream {
         self.session.wants_write()
     }
 
-    /// An end without `close_notify` reads as an ordinary end: frames carry their length, so a cut cannot go unnoticed.
+    /// An end without `close_notify` reads as an ordinary end: frames carry their length, so a cut cannot go
+    /// unnoticed.
     pub(crate) fn poll_read(&mut self, cx: &mut Context<'_>, buffer: &mut [u8]) -> Poll<io::Result<usize>> {
         let unread = std::mem::take(&mut self.unread);
         let mut filled = self.decrypt(&unread, buffer)?;
         // With no plaintext left, rustls stops wanting to read only after `close_notify`.
         while filled == 0 && self.session.wants_read() {
-            // Alerts and queued writes leave meanwhile. A broken socket shows in the read, after the peer's last words.
+            // Alerts and queued writes leave meanwhile. A broken socket shows in the read, after the peer's
+            // last words.
             let _ = self.poll_flush(cx);
             match ready!(self.poll_receive(cx, buffer))? {
                 Some(count) => filled = count,

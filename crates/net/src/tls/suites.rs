@@ -1,6 +1,7 @@
 //! `ssl.enabled.protocols`, `ssl.protocol` and `ssl.cipher.suites`.
 //!
-//! Lists written for Java often name versions and suites that rustls lacks. They are skipped as long as one is left.
+//! Lists written for Java often name versions and suites that rustls lacks. They are skipped as long as one
+//! is left.
 
 use std::sync::Arc;
 

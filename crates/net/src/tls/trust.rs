@@ -1,9 +1,10 @@
 //! Checks of a peer's certificate.
 //!
-//! webpki does the checking. Kafka installations also rely on three things that Java accepts and webpki does not, so they are
-//! added here, each as narrowly as possible:
+//! webpki does the checking. Kafka installations also rely on three things that Java accepts and webpki does
+//! not, so they are added here, each as narrowly as possible:
 //! - A certificate that is itself in the trust store is trusted while it is valid.
-//! - An X.509 version 1 certificate, which `openssl x509 -req` makes, is trusted if an authority in the store signed it directly.
+//! - An X.509 version 1 certificate, which `openssl x509 -req` makes, is trusted if an authority in the store
+//!   signed it directly.
 //! - A certificate without DNS names is valid for the host in its common name.
 //!
 //! The last two never apply under an authority with name constraints, which they would bypass.

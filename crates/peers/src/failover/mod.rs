@@ -1,7 +1,8 @@
-//! Producers and consumers of librdkafka, Java and franz-go, with default settings, that show how long a fault stops them.
+//! Producers and consumers of librdkafka, Java and franz-go, with default settings, that show how long a
+//! fault stops them.
 //!
-//! Each is a process that works on the first partition of a topic and prints a line for every record that gets through.
-//! Producers send a record every 20 ms, so a pause is never shorter than that.
+//! Each is a process that works on the first partition of a topic and prints a line for every record that
+//! gets through. Producers send a record every 20 ms, so a pause is never shorter than that.
 
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
@@ -62,7 +63,8 @@ impl Clients {
     }
 }
 
-/// The longest time between two records from `begin` to the first record after `end`; `None` if that never comes.
+/// The longest time between two records from `begin` to the first record after `end`; `None` if that never
+/// comes.
 fn longest_pause(records: &Receiver<Instant>, begin: Instant, end: Instant) -> Option<Duration> {
     let (mut last, mut longest) = (begin, Duration::ZERO);
     while last <= end {

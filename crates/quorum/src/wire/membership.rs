@@ -68,8 +68,8 @@ pub fn removal(key: ReplicaKey, cluster_id: &str) -> RemoveRaftVoterRequest<'sta
     }
 }
 
-/// The voter as a request wants it described; an error for one that names no replica, not where it listens as `listener`, or impossible
-/// levels.
+/// The voter as a request wants it described; an error for one that names no replica, not where it listens as
+/// `listener`, or impossible levels.
 pub fn updated_voter(request: &UpdateRaftVoterRequest<'_>, listener: &str) -> Result<VoterNode, ErrorCode> {
     let endpoint = |endpoint: &update_raft_voter_request::Listener<'_>| VoterEndpoint {
         name: endpoint.name.to_string(),

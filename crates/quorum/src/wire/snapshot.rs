@@ -119,7 +119,8 @@ impl SnapshotPiece {
         }
     }
 
-    /// Reads a response, with the bytes; an error for one that failed as a whole or is not about the metadata log.
+    /// Reads a response, with the bytes; an error for one that failed as a whole or is not about the metadata
+    /// log.
     pub fn from_wire(mut response: FetchSnapshotResponse<'_>) -> Result<(Self, Vec<u8>), ErrorCode> {
         response.error_code.check()?;
         let topic = sole(&response.topics)?;

@@ -14,7 +14,8 @@ const NOW_MS: i64 = 1_000;
 const EPOCH: i32 = 5;
 const LEADER: i32 = 1;
 
-/// Node 3, which follows node 1 in epoch 5; its log has epoch 1 up to 30, 2 up to 55 and 4 up to 70, and 30 is committed.
+/// Node 3, which follows node 1 in epoch 5; its log has epoch 1 up to 30, 2 up to 55 and 4 up to 70, and 30
+/// is committed.
 fn following() -> Quorum {
     let epochs = [(1, 0), (2, 30), (4, 55)].map(|(epoch, offset)| EpochStart { epoch, offset });
     let log = LogState { end_offset: 70, flushed_offset: 70, epochs: epochs.to_vec(), ..LogState::default() };

@@ -1,5 +1,5 @@
-//! Replicas that speak through a network which delays, loses and reorders, write to disks that forget what was not flushed, and stop and
-//! start; all from one seed. After each step, what must always hold is checked.
+//! Replicas that speak through a network which delays, loses and reorders, write to disks that forget what
+//! was not flushed, and stop and start; all from one seed. After each step, what must always hold is checked.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +31,8 @@ pub(crate) fn config(id: i32) -> QuorumConfig {
     }
 }
 
-/// A record as a disk holds it: who wrote it, one value to tell it from others, and the voters or the level if it sets them.
+/// A record as a disk holds it: who wrote it, one value to tell it from others, and the voters or the level
+/// if it sets them.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct StoredRecord {
     epoch: i32,

@@ -114,8 +114,9 @@ fn a_minority_commits_nothing() {
     assert_eq!(network.leader(), None, "a leader without quorum resigns");
 }
 
-/// Crashes, restarts, cuts, losses and appends at random. The network checks at each step that epochs have one leader, that all commit the
-/// same, and each machine's own invariants; at the end, with all healed, the quorum goes on.
+/// Crashes, restarts, cuts, losses and appends at random. The network checks at each step that epochs have
+/// one leader, that all commit the same, and each machine's own invariants; at the end, with all healed, the
+/// quorum goes on.
 #[test]
 fn chaos() {
     for seed in 0..30 {

@@ -1,7 +1,8 @@
 //! LZ4 frames with independent blocks, as Kafka's clients read and write them.
 //!
 //! Written are blocks of 64 KiB without checksums. Read are all block sizes, block checksums are verified, a
-//! content checksum is skipped. Frames whose blocks depend on each other are refused: Java clients cannot read them.
+//! content checksum is skipped. Frames whose blocks depend on each other are refused: Java clients cannot
+//! read them.
 
 mod high;
 

@@ -1,7 +1,7 @@
 //! Snappy as Java's `SnappyOutputStream` frames it (called xerial), and raw snappy, which some clients send.
 //!
-//! The framing: eight magic bytes, an int32 version and an int32 of the lowest compatible version, then blocks of an
-//! int32 length and raw snappy. Where a block should begin, the magic may come again.
+//! The framing: eight magic bytes, an int32 version and an int32 of the lowest compatible version, then
+//! blocks of an int32 length and raw snappy. The magic may be repeated at the start of any block.
 
 use std::cell::RefCell;
 

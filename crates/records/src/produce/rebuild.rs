@@ -4,7 +4,8 @@ use super::{ProduceError, ProduceRules, RecordChecks, check_records, check_size}
 use crate::stream::{Scan, compression};
 use crate::{AcceptedBatch, Batch, BatchBuilder, BatchHeader, Codec, Compression, RecordIter, TimestampType};
 
-/// The records under another codec. They are decompressed once, looked at, and compressed from the same memory.
+/// The records under another codec. They are decompressed once, looked at, and compressed from the same
+/// memory.
 pub(super) fn recompress(
     batch: &Batch<'_>,
     target: Codec,

@@ -1,4 +1,5 @@
-//! Associations, which name the subjects of a topic's keys and values. Newer serializers ask for them before anything else.
+//! Associations, which name the subjects of a topic's keys and values. Newer serializers ask for them before
+//! anything else.
 
 use md5::{Digest, Md5};
 use serde_json::{Value, json};

@@ -1,4 +1,5 @@
-//! Deletes versions, subjects and contexts. A soft delete comes first and keeps the id readable; a permanent one may follow.
+//! Deletes versions, subjects and contexts. A soft delete comes first and keeps the id readable; a permanent
+//! one may follow.
 
 use serde_json::Value;
 

@@ -1,8 +1,8 @@
 //! The REST API as a machine without I/O.
 //!
-//! [`Registry::handle`] decides and changes nothing: it returns a response and the records that make it true. The caller appends
-//! them to the topic, and [`Registry::apply`] takes them when they are read back. So a node that has restarted, a follower and
-//! the leader all have the state that the topic gives.
+//! [`Registry::handle`] decides and changes nothing: it returns a response and the records that make it true.
+//! The caller appends them to the topic, and [`Registry::apply`] takes them when they are read back. So a
+//! node that has restarted, a follower and the leader all have the state that the topic gives.
 
 mod associations;
 mod call;
@@ -59,7 +59,8 @@ pub struct Response {
     pub content_type: Option<&'static str>,
     /// The body.
     pub body: String,
-    /// These must be in the topic, and applied, before the response is sent and before the next change is decided.
+    /// These must be in the topic, and applied, before the response is sent and before the next change is
+    /// decided.
     pub records: Vec<Record>,
 }
 
@@ -86,7 +87,8 @@ impl Registry {
 }
 
 impl Request {
-    /// Whether the route can change anything. Lookups and compatibility checks are sent with POST, and cannot.
+    /// Whether the route can change anything. Lookups and compatibility checks are sent with POST, and
+    /// cannot.
     pub(crate) fn is_change(&self) -> bool {
         routes::is_change(self)
     }

@@ -1,4 +1,5 @@
-//! Registers a schema. A subject that has it already answers with that version, in any mode and without a check.
+//! Registers a schema. A subject that has it already answers with that version, in any mode and without a
+//! check.
 
 use serde_json::Value;
 
@@ -158,7 +159,8 @@ fn successor(number: i32) -> Result<i32> {
 }
 
 impl Call<'_> {
-    /// Gives a schema the latest version's metadata if it has none, between the config's default and override.
+    /// Gives a schema the latest version's metadata if it has none, between the config's default and
+    /// override.
     pub(super) fn inherit(&self, subject: &str, schema: &mut Schema, latest: Option<&Version>) -> Result<()> {
         let config = self.config_of(subject);
         let own = schema.metadata.take().or_else(|| latest?.schema.metadata.clone());

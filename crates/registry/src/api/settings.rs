@@ -1,4 +1,5 @@
-//! Config and mode. A subject takes them whole from the first that has any: itself, its context, the global context, the defaults.
+//! Config and mode. A subject takes them whole from the first that has any: itself, its context, the global
+//! context, the defaults.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,5 @@
-//! From the schema in a request to the one that the registry keeps: references are resolved, and the text is printed anew.
+//! From the schema in a request to the one that the registry keeps: references are resolved, and the text is
+//! printed anew.
 
 use std::collections::HashSet;
 

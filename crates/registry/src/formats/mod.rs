@@ -1,7 +1,8 @@
 //! The three schema languages: parsing, the text that is kept, compatibility, and values.
 //!
-//! The parsers are our own because an id belongs to a text byte for byte: a schema must be accepted and printed exactly as
-//! Confluent's registry does, or a client would get a second id for it after a takeover. Nothing here does any I/O.
+//! The parsers are our own because an id belongs to a text byte for byte: a schema must be accepted and
+//! printed exactly as Confluent's registry does, or a client would get a second id for it after a takeover.
+//! Nothing here does any I/O.
 
 pub(crate) mod avro;
 pub(crate) mod json;
@@ -13,7 +14,8 @@ use self::protobuf::Protobuf;
 use crate::limits::{Budget, FAULTS_MAX};
 use crate::schema::{Schema, SchemaType};
 
-/// The text of a referenced schema, under the name that the referring one uses. In a list, a schema follows those that it uses.
+/// The text of a referenced schema, under the name that the referring one uses. In a list, a schema follows
+/// those that it uses.
 pub(crate) struct Import {
     pub(crate) name: String,
     pub(crate) text: String,
@@ -49,7 +51,8 @@ impl Parsed {
         })
     }
 
-    /// Checks the rules that only new schemas must meet; stored and imported ones may be older than the rules.
+    /// Checks the rules that only new schemas must meet; stored and imported ones may be older than the
+    /// rules.
     pub(crate) fn validate(&self) -> Result<(), String> {
         match self {
             Self::Avro(avro) => avro.validate(),

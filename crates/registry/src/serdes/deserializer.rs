@@ -63,7 +63,8 @@ impl Deserializer {
         Self { client, codecs: HashMap::new() }
     }
 
-    /// Decodes a value with its writer's schema into a serde type. Give fields that older schemas lack `#[serde(default)]`.
+    /// Decodes a value with its writer's schema into a serde type. Give fields that older schemas lack
+    /// `#[serde(default)]`.
     pub async fn deserialize<T: DeserializeOwned>(&mut self, payload: Payload<'_>) -> Result<T, Error> {
         let (id, value) = self.decode(payload, BytesAs::Numbers).await?;
         T::deserialize(value).map_err(|error| Error::Value(id, error.to_string()))

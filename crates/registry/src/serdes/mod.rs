@@ -1,4 +1,5 @@
-//! Serializers and deserializers in Confluent's wire format. A value is any serde type; it passes through JSON's data model.
+//! Serializers and deserializers in Confluent's wire format. A value is any serde type; it passes through
+//! JSON's data model.
 
 mod deserializer;
 mod serializer;

@@ -49,7 +49,8 @@ impl Serializer {
         self.encode(serde_json::to_value(value), self.prefix(SchemaId::Id(self.id)))
     }
 
-    /// The same for a type that prost generated from this schema. The message is not checked against the schema.
+    /// The same for a type that prost generated from this schema. The message is not checked against the
+    /// schema.
     pub fn serialize_message(&self, message: &impl Message) -> Result<Vec<u8>, Error> {
         self.message().map(|_| [self.prefix(SchemaId::Id(self.id)), message.encode_to_vec()].concat())
     }

@@ -89,7 +89,8 @@ impl Election {
         let assignment = self.member.sync(&generation, assignments(&generation)).await?;
         let assignment: Value = serde_json::from_slice(&assignment).unwrap_or_default();
         loop {
-            // The lease counts from before the heartbeat, so it ends before the coordinator expires the session.
+            // The lease counts from before the heartbeat, so it ends before the coordinator expires the
+            // session.
             let lease_end = Instant::now() + self.session_timeout;
             self.member.heartbeat(&generation).await?;
             self.node.follow(match Identity::deserialize(&assignment["master_identity"]) {

@@ -1,6 +1,7 @@
 //! A registry node: it replays the topic, takes part in the election, and serves HTTP.
 //!
-//! Every node answers reads from its own state. Only the leader writes, one change at a time; the others forward changes to it.
+//! Every node answers reads from its own state. Only the leader writes, one change at a time; the others
+//! forward changes to it.
 
 mod election;
 mod http;

@@ -1,7 +1,7 @@
 //! Carries a request out: reads from the node's state, changes through the leader.
 //!
-//! A change is acknowledged only if it was decided on the whole topic. The leader catches up, decides, appends, reads its records
-//! back, and checks that no other writer's came between.
+//! A change is acknowledged only if it was decided on the whole topic. The leader catches up, decides,
+//! appends, reads its records back, and checks that no other writer's came between.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,7 +37,8 @@ pub(super) enum Leader {
 pub(super) struct Node {
     topic: Topic,
     leader: watch::Sender<Leader>,
-    /// Held during a change. False if a record may still be on its way: after an election, and after a write that did not finish.
+    /// Held during a change. False if a record may still be on its way: after an election, and after a write
+    /// that did not finish.
     is_settled: Mutex<bool>,
     evaluations: Arc<Semaphore>,
     http: reqwest::Client,

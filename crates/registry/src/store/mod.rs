@@ -1,4 +1,5 @@
-//! The state that the topic replays to. It changes only in `replay`, and a clone costs the same whatever its size.
+//! The state that the topic replays to. It changes only in `replay`, and a clone costs the same whatever its
+//! size.
 
 pub(crate) mod record;
 mod replay;
@@ -28,7 +29,8 @@ pub(crate) struct Store {
     /// By the key of their record.
     associations: OrdMap<String, Value>,
     contexts: Arc<BTreeMap<String, Context>>,
-    /// Subjects and versions whose last record came with an id that was taken, as from a deposed leader; with its timestamp.
+    /// Subjects and versions whose last record came with an id that was taken, as from a deposed leader; with
+    /// its timestamp.
     late: Arc<BTreeMap<(String, i32), i64>>,
 }
 

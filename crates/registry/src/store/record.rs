@@ -1,4 +1,5 @@
-//! The records of `_schemas`, byte for byte as Confluent's registry writes them, since compaction compares keys as bytes.
+//! The records of `_schemas`, byte for byte as Confluent's registry writes them, since compaction compares
+//! keys as bytes.
 
 use serde_json::{Map, Value, json};
 

@@ -1,4 +1,5 @@
-//! Applies the topic's records. Like Confluent's registry it skips a damaged record, and stops at one of an unknown kind.
+//! Applies the topic's records. Like Confluent's registry it skips a damaged record, and stops at one of an
+//! unknown kind.
 
 use std::sync::Arc;
 
@@ -110,9 +111,11 @@ impl Store {
         Ok(())
     }
 
-    /// Returns the records that undo late ones, which compaction would otherwise keep in place of acknowledged schemas.
+    /// Returns the records that undo late ones, which compaction would otherwise keep in place of
+    /// acknowledged schemas.
     ///
-    /// A late record from before `since_ms` that hides nothing is left alone, so that a takeover deletes nothing.
+    /// A late record from before `since_ms` that hides nothing is left alone, so that a takeover deletes
+    /// nothing.
     pub(crate) fn repairs(&self, since_ms: i64) -> Vec<Record> {
         let repairs = self.late.iter().filter_map(|((subject, number), timestamp_ms)| {
             match self.version(subject, *number, true) {

@@ -1,4 +1,5 @@
-//! Subject names. `:.dev:orders` is the subject `orders` in the context `.dev`; `:.dev:` is that context itself.
+//! Subject names. `:.dev:orders` is the subject `orders` in the context `.dev`; `:.dev:` is that context
+//! itself.
 //!
 //! The default context `.` is never written out, so the empty name stands for it.
 
@@ -29,7 +30,8 @@ pub(crate) fn scope(subject: &str) -> String {
     join(context(subject), "")
 }
 
-/// Returns the full name of a subject that `parent` mentions: it is in the parent's context unless it names one.
+/// Returns the full name of a subject that `parent` mentions: it is in the parent's context unless it names
+/// one.
 pub(crate) fn beside(parent: &str, subject: &str) -> String {
     let (own, name) = split(subject);
     join(if name.len() == subject.len() { context(parent) } else { own }, name)

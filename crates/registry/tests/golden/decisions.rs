@@ -48,7 +48,8 @@ fn with_old_versions(case: &Value) -> Node {
     node
 }
 
-/// `None` if the recording does not tell: under FULL_TRANSITIVE the two directions may fail at different versions.
+/// `None` if the recording does not tell: under FULL_TRANSITIVE the two directions may fail at different
+/// versions.
 fn messages(case: &Value, level: &str) -> Option<Vec<Value>> {
     let of = |level: &str| items(&case["messages"][level]).to_vec();
     match level {

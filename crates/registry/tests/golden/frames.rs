@@ -32,7 +32,8 @@ async fn frames_of_confluents_serializers() {
     }
 }
 
-/// Imports each schema under its id. The recordings leave out references: an import means the first Protobuf schema.
+/// Imports each schema under its id. The recordings leave out references: an import means the first Protobuf
+/// schema.
 fn with_schemas(frames: &[Value]) -> Node {
     let mut node = Node::empty();
     node.call("PUT", "/mode", &json!({"mode": "IMPORT"}));

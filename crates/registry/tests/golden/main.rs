@@ -1,4 +1,5 @@
-//! The registry against recordings of Confluent's; `data/README.md` has their format, and `GOLDEN_DIR` names another folder of them.
+//! The registry against recordings of Confluent's; `data/README.md` has their format, and `GOLDEN_DIR` names
+//! another folder of them.
 //!
 //! `bad_input` and `values` test what no recording covers.
 

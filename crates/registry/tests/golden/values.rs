@@ -29,7 +29,8 @@ pub(crate) const JSON: &str = r##"{"$id": "https://shop.example/order", "type": 
       "tags": {"type": "array", "items": {"$ref": "#/definitions/a%20tag"}, "uniqueItems": true}},
     "additionalProperties": false, "definitions": {"a tag": {"type": "string", "pattern": "^[a-z]+$"}}}"##;
 
-/// Checks that `good` comes back, that damaged frames cause no panic, and that each bad value is refused with its reason.
+/// Checks that `good` comes back, that damaged frames cause no panic, and that each bad value is refused with
+/// its reason.
 async fn check(schema: Schema, good: Value, bad: &[(Value, &str)]) {
     let client = Node::empty().serve().await;
     let serializer = Serializer::register(&client, "a/b", &schema).await.unwrap();

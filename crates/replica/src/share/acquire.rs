@@ -1,4 +1,4 @@
-//! Acquiring records: what a member gets of what was read from the log.
+//! Acquires records for a member, among the batches that were read from the log.
 
 use std::sync::Arc;
 

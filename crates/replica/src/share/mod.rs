@@ -1,4 +1,4 @@
-//! What the leader of a partition keeps for share groups (KIP-932).
+//! Share partitions: a partition leader's delivery state for share groups (KIP-932).
 //!
 //! - [`SharePartition`]: one partition for one group. Which records are acquired, by whom and until
 //!   when, how often each was delivered, and what the share coordinator is to store of it.

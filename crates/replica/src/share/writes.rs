@@ -1,4 +1,4 @@
-//! What goes from a share partition to the share coordinator, and what follows when it is stored.
+//! A share partition's writes to the share coordinator, and their completion.
 
 use super::partition::SharePartition;
 use super::record_state::RecordState;

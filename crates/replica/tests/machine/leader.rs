@@ -88,7 +88,8 @@ fn who_may_join_is_waited_for_from_the_proposal_on() {
     assert_eq!((refused, leader.proposal()), (advance(15), None));
 }
 
-/// The broker lost its tail since. Under the new epoch of its broker the controller would take it for one that has all.
+/// The broker lost its tail since. Under the new epoch of its broker the controller would take it for one
+/// that has all.
 #[test]
 fn a_proposal_that_is_sent_again_names_the_incarnations_that_were_fit_to_join() {
     let mut leader = leader(&[1]);

@@ -1,4 +1,5 @@
-//! The leader machine by its outputs: single steps in tables, and a partition on a bad network from many seeds.
+//! The leader machine by its outputs: single steps in tables, and a partition on a bad network from many
+//! seeds.
 
 mod leader;
 mod network;

@@ -1,5 +1,6 @@
-//! A partition of three replicas and its controller on a network that loses and delays, with brokers that die and come back. After every
-//! step: what is in sync has what is committed, the high watermark of an epoch never falls, whoever is elected has what was acknowledged.
+//! A partition of three replicas and its controller on a network that loses and delays, with brokers that die
+//! and come back. After every step: what is in sync has what is committed, the high watermark of an epoch
+//! never falls, whoever is elected has what was acknowledged.
 
 use std::collections::BTreeMap;
 

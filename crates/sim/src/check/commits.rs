@@ -1,12 +1,15 @@
-//! The commits of one partition's offset by one group: a register that is written and read over an unreliable wire.
+//! The commits of one partition's offset by one group: a register that is written and read over an unreliable
+//! wire.
 //!
-//! What is read must be a value that some commit wrote, and none that was certainly written over: a commit was over when another one
-//! was sent after it and was acknowledged before the question. A commit without an acknowledgement may take effect at any time after
-//! it was sent, or never. This says everything about committed offsets, whether clients commit larger and larger ones or not: members
-//! rightly go back when the records at their place were deleted or lost.
+//! What is read must be a value that some commit wrote, and none that was certainly written over: a commit
+//! was over when another one was sent after it and was acknowledged before the question. A commit without an
+//! acknowledgement may take effect at any time after it was sent, or never. This says everything about
+//! committed offsets, whether clients commit larger and larger ones or not: members rightly go back when the
+//! records at their place were deleted or lost.
 //!
-//! A power loss takes what was not flushed, where flushing was not asked for: a beginning of the commits is left. So each of those
-//! before it may be the last one, and so may none, until one that is sent later is acknowledged.
+//! A power loss takes what was not flushed, where flushing was not asked for: a beginning of the commits is
+//! left. So each of those before it may be the last one, and so may none, until one that is sent later is
+//! acknowledged.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +17,8 @@ use std::collections::BTreeSet;
 #[derive(Default)]
 pub(super) struct Commits {
     writes: Vec<Write>,
-    /// When there may have been none the last time: in the beginning, or after a loss that may have taken them all.
+    /// When there may have been none the last time: in the beginning, or after a loss that may have taken
+    /// them all.
     none_at: u64,
     /// Offsets that a coordinator told which is none any more.
     told_late: BTreeSet<i64>,
@@ -52,7 +56,8 @@ impl Commits {
         self.none_at = now;
     }
 
-    /// Whether a question that was asked at this moment may be answered with `offset`, where -1 stands for none.
+    /// Whether a question that was asked at this moment may be answered with `offset`, where -1 stands for
+    /// none.
     pub(super) fn may_be(&self, offset: i64, asked_at: u64) -> bool {
         match offset {
             -1 => !self.is_over(self.none_at, asked_at),

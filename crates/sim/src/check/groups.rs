@@ -1,11 +1,12 @@
 //! What is known of groups, from what passes on the wire.
 //!
 //! A coordinator that lost its lead may do two things, because Kafka's may:
-//! - It gives out generations by JoinGroup, which writes nothing. So a generation counts as begun once a member got its
-//!   assignment, which is committed. From then on a commit of an earlier generation is a violation.
-//! - It answers OffsetFetch from memory: the answer waits for what was appended, not for proof that nobody else leads. So an
-//!   offset that was once committed may be told late, if the node did not know the partition's newest leader epoch when it was
-//!   asked.
+//! - It gives out generations by JoinGroup, which writes nothing. So a generation counts as begun once a
+//!   member got its assignment, which is committed. From then on a commit of an earlier generation is a
+//!   violation.
+//! - It answers OffsetFetch from memory: the answer waits for what was appended, not for proof that nobody
+//!   else leads. So an offset that was once committed may be told late, if the node did not know the
+//!   partition's newest leader epoch when it was asked.
 
 use std::collections::BTreeMap;
 
@@ -32,8 +33,9 @@ pub(super) struct Groups {
     moment: u64,
     /// By group: the newest generation in which a member got its assignment, and when.
     ///
-    /// That one is committed, and whoever coordinates next knows it. A generation that was given out by JoinGroup alone is not: a
-    /// coordinator that lost its lead without knowing gives them out as well, and those of the true one are still good.
+    /// That one is committed, and whoever coordinates next knows it. A generation that was given out by
+    /// JoinGroup alone is not: a coordinator that lost its lead without knowing gives them out as well, and
+    /// those of the true one are still good.
     generations: BTreeMap<String, Generation>,
     /// By group: who owns a partition in the newest generation with assignments.
     owners: BTreeMap<String, (i32, Owners)>,
@@ -210,8 +212,9 @@ impl Groups {
         }
     }
 
-    /// Offsets are told from memory, by whoever takes itself for the coordinator. So does Kafka's: an OffsetFetch waits for what was
-    /// appended, and does not ask whether somebody else leads by now. Then what is told may be old, and was committed all the same.
+    /// Offsets are told from memory, by whoever takes itself for the coordinator. So does Kafka's: an
+    /// OffsetFetch waits for what was appended, and does not ask whether somebody else leads by now. Then
+    /// what is told may be old, and was committed all the same.
     fn offsets_fetched(
         &mut self,
         call: &Call,

@@ -1,5 +1,6 @@
-//! Who leads, as answers on the wire tell it: one leader an epoch, one vote an epoch, and high watermarks that do not go back: not on a
-//! connection, and not within an epoch of the leader that consumers name, whoever of them asks after another was told.
+//! Who leads, as answers on the wire tell it: one leader an epoch, one vote an epoch, and high watermarks
+//! that do not go back: not on a connection, and not within an epoch of the leader that consumers name,
+//! whoever of them asks after another was told.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -28,7 +29,8 @@ pub(super) struct Leaders {
     votes: BTreeMap<(String, i32), i32>,
     /// By connection, topic and partition.
     high_watermarks: BTreeMap<(u64, Uuid, i32), i64>,
-    /// By connection, topic and partition: the leader's epoch that the consumer has named last. A fetch session goes on with it.
+    /// By connection, topic and partition: the leader's epoch that the consumer has named last. A fetch
+    /// session goes on with it.
     epochs: BTreeMap<(u64, Uuid, i32), i32>,
     /// By topic, partition and leader's epoch: which high watermarks were told when, ascending.
     told: BTreeMap<(Uuid, i32, i32), Vec<Told>>,
@@ -166,7 +168,8 @@ impl Leaders {
     }
 }
 
-/// Notes a high watermark that is told now to somebody who asked at `asked_at`; returns the one that was told last before that.
+/// Notes a high watermark that is told now to somebody who asked at `asked_at`; returns the one that was told
+/// last before that.
 fn note_told(told: &mut Vec<Told>, high_watermark: i64, asked_at: u64, now: u64) -> i64 {
     let before = told[..told.partition_point(|told| told.at < asked_at)].last();
     let before = before.map_or(0, |told| told.high_watermark);

@@ -1,22 +1,26 @@
 //! What must hold, checked while it happens.
 //!
-//! The model is a map: for each partition, which record is at which offset, as far as the broker has said so, by an acknowledgement or by
-//! showing it. What it has said once must stay so. A power loss takes what was not flushed, where flushing was not asked for; from then
-//! on the model begins anew ([`Checks::forgive_losses`]), and what was under way counts for nothing.
+//! The model is a map: for each partition, which record is at which offset, as far as the broker has said so,
+//! by an acknowledgement or by showing it. What it has said once must stay so. A power loss takes what was
+//! not flushed, where flushing was not asked for; from then on the model begins anew
+//! ([`Checks::forgive_losses`]), and what was under way counts for nothing.
 //!
 //! What Kafka's promises do not cover is not held against the broker:
 //! - After a power loss without flushing, anything unsynced may be gone.
-//! - After any crash, deletions of records since the last checkpoint of log start offsets may be undone, so a reader whose place was
-//!   deleted begins anywhere.
-//! - After any restart, an idempotent producer with several batches in flight may see one of them twice, because a snapshot of
-//!   producers' state has the last batch only. With one request in flight there is no duplicate.
-//! - Without flushing, a schedule for a cluster has either one power loss of one node, or kills: a broker that did not stop in order
-//!   counts as one that may have lost records.
-//! - A reader that begins at an offset without an epoch may be sent back once by a leader that was succeeded without knowing it. A
-//!   reader whose log was cut below its position goes back to where the logs part (KIP-320).
+//! - After any crash, deletions of records since the last checkpoint of log start offsets may be undone, so a
+//!   reader whose place was deleted begins anywhere.
+//! - After any restart, an idempotent producer with several batches in flight may see one of them twice,
+//!   because a snapshot of producers' state has the last batch only. With one request in flight there is no
+//!   duplicate.
+//! - Without flushing, a schedule for a cluster has either one power loss of one node, or kills: a broker
+//!   that did not stop in order counts as one that may have lost records.
+//! - A reader that begins at an offset without an epoch may be sent back once by a leader that was succeeded
+//!   without knowing it. A reader whose log was cut below its position goes back to where the logs part
+//!   (KIP-320).
 //!
-//! A cluster is in sync at the end if every partition's ISR is whole, then takes a record with `acks=all`, and is whole after it. The
-//! ISR alone keeps a replica that stands still as long as the leader's proposals hang.
+//! A cluster is in sync at the end if every partition's ISR is whole, then takes a record with `acks=all`,
+//! and is whole after it. The ISR alone keeps a replica that stands still as long as the leader's proposals
+//! hang.
 
 mod commits;
 mod groups;
@@ -141,8 +145,8 @@ impl Checks {
         state.judge(said, || "a look into the nodes".to_owned());
     }
 
-    /// A broker's process is gone, and with it what it never writes: as in Kafka, deletions of records since the last checkpoint of the
-    /// logs' beginnings.
+    /// A broker's process is gone, and with it what it never writes: as in Kafka, deletions of records since
+    /// the last checkpoint of the logs' beginnings.
     pub(crate) fn process_ended(&self, node: usize, disk: &SimulatedDisk) {
         let mut state = self.0.lock();
         let voter = name(Party::Node(node));
@@ -208,7 +212,8 @@ impl Checks {
         state.judge(said, || format!("{who} got {:?} at {partition} {offset}", Stamp::parse(value)));
     }
 
-    /// All readable records from the start on were read, up to the end: nothing that was promised may be missing.
+    /// All readable records from the start on were read, up to the end: nothing that was promised may be
+    /// missing.
     pub(crate) fn read_to_end(&self, partition: &TopicPartition, end: i64) {
         let mut state = self.0.lock();
         let said = state.partition(partition).complete_below(end);

@@ -3,7 +3,8 @@
 //! - Metadata at one offset is the same on all nodes, however they came to it.
 //! - A partition has one leader in an epoch.
 //! - The high watermark stands still while the ISR is smaller than `min.insync.replicas`.
-//! - Whoever the committed metadata has in the ISR or the ELR has everything that is committed, as soon as its broker knows of it.
+//! - Whoever the committed metadata has in the ISR or the ELR has everything that is committed, as soon as
+//!   its broker knows of it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -150,7 +151,8 @@ impl Nodes {
         Ok(())
     }
 
-    /// Up to where records were committed by leaders that knew the partition in this epoch, or an earlier one.
+    /// Up to where records were committed by leaders that knew the partition in this epoch, or an earlier
+    /// one.
     fn committed_in(&self, id: TopicIdPartition, partition_epoch: i32) -> i64 {
         let epochs = self.committed.get(&id).map(|epochs| epochs.range(..=partition_epoch));
         epochs.into_iter().flatten().map(|(_, end)| *end).max().unwrap_or(0)

@@ -38,8 +38,8 @@ impl fmt::Display for Stamp {
 pub(crate) enum Promise {
     /// Nothing about order and number.
     None,
-    /// Once and in order, unless the broker is restarted while several batches are unanswered: of these, Kafka's snapshots of producers'
-    /// state keep the last alone, and a retry of another is not recognised.
+    /// Once and in order, unless the broker is restarted while several batches are unanswered: of these,
+    /// Kafka's snapshots of producers' state keep the last alone, and a retry of another is not recognised.
     OnceWhileUp,
     /// Once and in order.
     Once,
@@ -56,8 +56,9 @@ pub(crate) struct Reading {
     pub(crate) from: i64,
     /// That process.
     pub(crate) life: u32,
-    /// A process ended while it read. What that one had said, that the place is deleted, may be heard long after, behind records that
-    /// were fetched before; the next one may have forgotten the deletion, and have the reader begin again.
+    /// A process ended while it read. What that one had said, that the place is deleted, may be heard long
+    /// after, behind records that were fetched before; the next one may have forgotten the deletion, and have
+    /// the reader begin again.
     pub(crate) has_outlived_one: bool,
     /// The reader begins anywhere: whoever is asked may not know of its place.
     pub(crate) may_begin_again: bool,
@@ -168,8 +169,9 @@ impl Partition {
         self.holds(offset, stamp)
     }
 
-    /// Records that somebody deletes may be missing. So may offsets of which nobody was told: a power loss can take the end of a segment
-    /// and leave the next one, and appends go on behind that. What is missing once is missing for good.
+    /// Records that somebody deletes may be missing. So may offsets of which nobody was told: a power loss
+    /// can take the end of a segment and leave the next one, and appends go on behind that. What is missing
+    /// once is missing for good.
     fn may_skip(&mut self, from: i64, to: i64) -> bool {
         let from = from.max(self.delete_requested);
         if from >= to {
@@ -184,8 +186,8 @@ impl Partition {
         offset < self.delete_requested
     }
 
-    /// Below this a place in the partition may be gone: by a deletion that may be forgotten again when the process ends, or, once
-    /// records were lost, because the log ends before it.
+    /// Below this a place in the partition may be gone: by a deletion that may be forgotten again when the
+    /// process ends, or, once records were lost, because the log ends before it.
     pub(super) fn deletable_below(&self) -> i64 {
         if self.is_lossy { i64::MAX } else { self.delete_requested }
     }

@@ -1,7 +1,8 @@
 //! Replicas of a partition, compared batch by batch as they are on the disks of stopped nodes.
 //!
-//! What is below a log's start is not compared: where records were deleted, the leader no longer knows in which epochs they were, and tells
-//! a follower to cut its log at its own start. So a follower may keep what was never committed there, in Kafka as well; nobody can read it.
+//! What is below a log's start is not compared: where records were deleted, the leader no longer knows in
+//! which epochs they were, and tells a follower to cut its log at its own start. So a follower may keep what
+//! was never committed there, in Kafka as well; nobody can read it.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -20,9 +21,9 @@ type Batches = BTreeMap<i64, Vec<u8>>;
 /// Where a node keeps the log start offsets that are not the first offset of a segment.
 const LOG_STARTS: &str = "log-start-offset-checkpoint";
 
-/// What differs between replicas. Where `are_in_sync`, all is equal that two of them still have, and they end at the same offset.
-/// Otherwise each may have an end that was never committed; but where two have a batch of one epoch at one offset, all before it is equal.
-/// Each folder is named with the number of its node.
+/// What differs between replicas. Where `are_in_sync`, all is equal that two of them still have, and they end
+/// at the same offset. Otherwise each may have an end that was never committed; but where two have a batch of
+/// one epoch at one offset, all before it is equal. Each folder is named with the number of its node.
 pub(crate) fn differences(
     replicas: &[(usize, &SimulatedDisk, PathBuf)],
     are_in_sync: bool,

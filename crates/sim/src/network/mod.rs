@@ -1,7 +1,8 @@
 //! A network in memory: bytes arrive late, connections are cut, go deaf, or cannot be made, as the seed says.
 //!
-//! A connection is two pipes. What is written is cut into segments, each with the time at which it arrives; within a pipe they arrive in
-//! order, between connections in any. All times are whole milliseconds of virtual time.
+//! A connection is two pipes. What is written is cut into segments, each with the time at which it arrives;
+//! within a pipe they arrive in order, between connections in any. All times are whole milliseconds of
+//! virtual time.
 
 mod link;
 mod tap;

@@ -1,4 +1,5 @@
-//! A tap on the wire: sees whole requests and responses as they pass, and may change them where a bug is planted.
+//! A tap on the wire: sees whole requests and responses as they pass, and may change them where a bug is
+//! planted.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -1,7 +1,8 @@
 //! Bugs planted at the seams, to show that the checks find bugs.
 //!
-//! None of them is in the production code: each is a disk, a wire or a setting that makes the broker behave as if it had the bug. A sync
-//! that does nothing, a batch that loses its producer on the way, a setting that the checks expect and the broker does not have.
+//! None of them is in the production code: each is a disk, a wire or a setting that makes the broker behave
+//! as if it had the bug. A sync that does nothing, a batch that loses its producer on the way, a setting that
+//! the checks expect and the broker does not have.
 
 mod disk;
 mod groups;

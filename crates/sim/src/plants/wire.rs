@@ -109,7 +109,8 @@ impl Plants {
         }
     }
 
-    /// Who asks in a new leader's epoch is told to cut what is behind the high watermark that it was told last.
+    /// Who asks in a new leader's epoch is told to cut what is behind the high watermark that it was told
+    /// last.
     fn cut_to_high_watermark(&self, call: &Call, body: &mut Vec<u8>) {
         let Ok(request) = FetchRequest::decode(&mut Reader::new(&call.request), call.version) else { return };
         let mut following = self.following.lock();

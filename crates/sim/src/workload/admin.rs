@@ -67,8 +67,9 @@ pub(super) fn all_done<K, V>(outcomes: Result<Outcomes<K, V>, AdminError>) -> Re
 
 /// Waits until every replica is in sync, and holds all that its leader does.
 ///
-/// The ISR alone does not say so: it keeps a replica that has stood still for as long as the leader's proposals hang. A record that
-/// everybody in the ISR has must therefore come after all others, and the ISR be whole before it and after it.
+/// The ISR alone does not say so: it keeps a replica that has stood still for as long as the leader's
+/// proposals hang. A record that everybody in the ISR has must therefore come after all others, and the ISR
+/// be whole before it and after it.
 ///
 /// # Errors
 /// Which partition still has replicas that are not after a minute in which nothing goes wrong.
@@ -120,7 +121,8 @@ async fn delete_records(workload: &Workload, admin: &Admin) {
     let deleted = admin.admin.delete_records(&BTreeMap::from([(partition.clone(), Some(before))])).await;
     let low = deleted.ok().and_then(|outcomes| outcomes.into_iter().next()?.1.ok());
     workload.trace.note(format_args!("records of {partition} below {before} are deleted: {low:?}"));
-    // A replica that is cut off keeps them, and whoever takes it for the leader may read them: the answer waits for those that live.
+    // A replica that is cut off keeps them, and whoever takes it for the leader may read them: the answer
+    // waits for those that live.
     if let Some(low) = low.filter(|_| workload.shape == Shape::One) {
         workload.checks.deleted(&partition, low, life);
     }

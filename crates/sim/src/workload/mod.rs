@@ -144,7 +144,8 @@ impl Workload {
         chosen.map(|(number, kind)| self.of_client(number).start_client(*kind)).collect()
     }
 
-    /// The same with dice of a client's own, so that what one client does is not decided by whether there is another.
+    /// The same with dice of a client's own, so that what one client does is not decided by whether there is
+    /// another.
     fn of_client(&self, number: usize) -> Self {
         let dice = Dice::new(self.seed, &format!("client {number}"));
         Self { dice, next_client: Arc::new(AtomicU64::new(1000 * (number as u64 + 1))), ..self.clone() }

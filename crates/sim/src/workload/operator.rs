@@ -1,4 +1,5 @@
-//! Operation of a cluster: replicas are moved, leaders elected, voters taken out and back in, while everything goes on.
+//! Operation of a cluster: replicas are moved, leaders elected, voters taken out and back in, while
+//! everything goes on.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +18,8 @@ pub(super) async fn run(workload: Workload) {
     while !workload.is_stopping() {
         workload.pause(4000).await;
         match workload.dice.below(5) {
-            // A move may leave a single copy, where nobody promises anything about a power loss that takes what is not flushed.
+            // A move may leave a single copy, where nobody promises anything about a power loss that takes
+            // what is not flushed.
             0 | 1 if workload.layout.is_durable => reassign(&workload, admin.client()).await,
             2 => cancel(&workload, admin.client()).await,
             3 => elect(&workload, admin.client()).await,

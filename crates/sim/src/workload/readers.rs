@@ -81,7 +81,8 @@ impl<'w> Reader<'w> {
         for partition in partitions() {
             let somewhere = checks.some_offset(&partition, dice.next()).filter(|_| dice.percent(60));
             let mut reading = checks.reading(&partition, somewhere);
-            // Who does not know in which epoch a record was written may ask a leader of an earlier one, who does not have it.
+            // Who does not know in which epoch a record was written may ask a leader of an earlier one, who
+            // does not have it.
             reading.may_begin_again = somewhere.is_some() && self.workload.shape != Shape::One;
             self.readings.insert(partition.clone(), reading);
             wanted.push((partition, somewhere.map_or(StartAt::Earliest, StartAt::Offset)));

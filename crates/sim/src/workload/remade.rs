@@ -1,7 +1,7 @@
 //! A topic that is made, written to, read and deleted, again and again under one name.
 //!
-//! Nodes are down meanwhile, and come back with the folder of an earlier topic of that name. Nothing of one topic may show in the next, and
-//! nothing that was acknowledged may be missing.
+//! Nodes are down meanwhile, and come back with the folder of an earlier topic of that name. Nothing of one
+//! topic may show in the next, and nothing that was acknowledged may be missing.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -26,7 +26,8 @@ pub(super) async fn run(workload: Workload) {
     while !workload.is_stopping() {
         let topic = workload.name("remade");
         let mut life = 0;
-        // A request of which it is not known what became of it may still be carried out: then the next topic has another name.
+        // A request of which it is not known what became of it may still be carried out: then the next topic
+        // has another name.
         while !workload.is_stopping() && live(&workload, &admin, &topic, life).await {
             life += 1;
         }

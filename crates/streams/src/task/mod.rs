@@ -150,7 +150,8 @@ impl Task {
         .encode()
     }
 
-    /// Continues from committed metadata, so that stream time does not go back and no final result is sent twice.
+    /// Continues from committed metadata, so that stream time does not go back and no final result is sent
+    /// twice.
     pub(crate) fn resume(&mut self, queue: usize, metadata: &str) {
         let Some(Progress { partition_time, emitted }) = Progress::decode(metadata) else { return };
         self.queues[queue].queue.resume(partition_time);

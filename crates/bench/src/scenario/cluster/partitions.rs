@@ -58,7 +58,8 @@ fn run(stage: &Stage<'_>) -> Result<Figures> {
     Ok(Figures::new([created, largest, failed_over]))
 }
 
-/// Waits until both other nodes know a leader of every partition that is not the one that died, and these leaders answer.
+/// Waits until both other nodes know a leader of every partition that is not the one that died, and these
+/// leaders answer.
 fn wait_until_led_by_others(
     others: &[SocketAddr],
     topic: &Topic,

@@ -43,7 +43,8 @@ fn create_as_soon_as_possible(cluster: &mut Cluster, deadline: Instant) -> Resul
     let mut attempts = 0;
     loop {
         attempts += 1;
-        // An answer that does not come in time may be a topic that comes later, so that each attempt has its own.
+        // An answer that does not come in time may be a topic that comes later, so that each attempt has its
+        // own.
         let name = format!("bench-{attempts}");
         let asked = Connection::open_with_patience(nodes[0], PATIENCE)
             .and_then(|mut connection| Topic::try_create(&mut connection, &name, (1, nodes.len()), &[]));

@@ -1,7 +1,8 @@
 //! Replaying a partition of an internal topic when this broker becomes its leader.
 //!
-//! The replay runs on a helper thread into a machine of its own; until it takes the place of the loading one, requests are
-//! answered with COORDINATOR_LOAD_IN_PROGRESS. What was replayed counts once it is committed: another leader might not have it.
+//! The replay runs on a helper thread into a machine of its own; until it takes the place of the loading one,
+//! requests are answered with COORDINATOR_LOAD_IN_PROGRESS. Replayed records count once they are committed,
+//! because another leader might not have them.
 
 use std::sync::Arc;
 

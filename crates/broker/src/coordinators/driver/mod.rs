@@ -1,7 +1,8 @@
 //! Drives the machines of one internal topic: one [`Machine`] for each of its partitions that is led here.
 //!
-//! A machine's inputs are serialised by its lock. The records of a step are appended while the lock is held, so no decision is
-//! made on a state that is not yet in the log. Answers that have to wait leave through a channel when a later step gives them.
+//! A machine's inputs are serialised by its lock. The records of a step are appended while the lock is held,
+//! so no decision is made on a state that is not yet in the log. Answers that have to wait leave through a
+//! channel when a later step gives them.
 
 mod hosted;
 mod loading;
@@ -27,7 +28,8 @@ pub(crate) struct Coordinator<M: Machine> {
     settings: M::Settings,
     /// How many partitions the topic gets when it is created: what counts until then.
     partitions_by_default: i32,
-    /// The topic's own number of partitions, as it was when it was first seen: keys must not move when partitions are added.
+    /// The topic's own number of partitions, as it was when it was first seen: keys must not move when
+    /// partitions are added.
     partitions: OnceLock<i32>,
     machines: RwLock<BTreeMap<i32, Arc<Hosted<M>>>>,
     /// Notified when a machine's next deadline has moved ahead.
@@ -62,8 +64,8 @@ impl<M: Machine> Coordinator<M> {
         klamm_coordinator::partition_for(key, count)
     }
 
-    /// Hands a request to the machine of its partition. Where this broker does not lead the partition, the request is
-    /// refused by a machine that is inactive.
+    /// Hands a request to the machine of its partition. Where this broker does not lead the partition, the
+    /// request is refused by a machine that is inactive.
     pub(crate) fn request<'a>(
         &self,
         partition: i32,

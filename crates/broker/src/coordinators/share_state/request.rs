@@ -1,4 +1,4 @@
-//! What is asked of the share coordinator of one share partition.
+//! Requests to the share coordinator about one share partition.
 
 use klamm_coordinator::{RequestContext, ShareStateChange, ShareStateKey, ShareStateShard, ShareStateStep};
 

@@ -1,7 +1,8 @@
 //! Transaction markers: sent to the leaders of a transaction's partitions, and written where they arrive.
 //!
-//! For each partition of `__transaction_state` that is led here one task asks its shard for markers, for as long as this
-//! broker coordinates. What cannot be written now stays with the shard, which hands it out again.
+//! For each partition of `__transaction_state` that is led here one task asks its shard for markers, for as
+//! long as this broker coordinates. A marker that cannot be written now stays with the shard, which hands it
+//! out again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,8 +31,8 @@ use crate::replicas::partition::{Appended, Partition};
 /// How long to wait before a shard that still loads is asked again.
 const LOADING_PAUSE: Duration = Duration::from_millis(50);
 
-/// Sends the markers of a partition that this broker has begun to lead, for as long as it does. Only partitions of
-/// `__transaction_state` have any.
+/// Sends the markers of a partition that this broker has begun to lead, for as long as it does. Only
+/// partitions of `__transaction_state` have any.
 pub(crate) fn send_for(broker: &Arc<Broker>, partition: &Partition) {
     if &**partition.topic() == TRANSACTION_STATE {
         let (sending, index) = (broker.clone(), partition.index());
@@ -72,8 +73,8 @@ struct Sent {
     awaited: usize,
 }
 
-/// Sends markers to all leaders at the same time, and tells the shard of each transaction as soon as its last leader has
-/// answered: a broker that hangs holds up no others.
+/// Sends markers to all leaders at the same time, and tells the shard of each transaction as soon as its last
+/// leader has answered: a broker that hangs holds up no others.
 async fn send(broker: &Arc<Broker>, partition: i32, markers: Vec<TransactionMarkers>) {
     let by_leader = Shipments::sort(&broker.image(), markers);
     let mut sent = by_leader.sent;

@@ -1,6 +1,7 @@
-//! Whether partitions belong to a transaction (KIP-890): asked of its coordinator before they take its first record.
+//! Whether partitions belong to a transaction (KIP-890): asked of its coordinator before they take its first
+//! record.
 //!
-//! Without it a record that comes late could begin a transaction that nobody ends. New producers leave it to the broker
+//! Without it a late record could begin a hanging transaction. New producers leave it to the broker
 //! to add their partitions; for old ones it only checks that they did.
 
 use std::sync::Arc;
@@ -35,8 +36,8 @@ pub(crate) struct Membership {
 }
 
 impl Membership {
-    /// Asks the coordinator. Returns an error code for each partition, in their order. While the producer's last
-    /// transaction still ends, its next one waits a little here: its client would wait longer.
+    /// Asks the coordinator. Returns an error code for each partition, in their order. While the producer's
+    /// last transaction still ends, its next one waits a little here: its client would wait longer.
     pub(crate) async fn confirm(&self, broker: &Arc<Broker>) -> Vec<ErrorCode> {
         let deadline = retry_deadline(broker);
         let pause =

@@ -1,7 +1,8 @@
 //! The transaction coordinator: the machine of each partition of `__transaction_state` that is led here.
 //!
 //! - `markers` sends the markers that end transactions, and writes those that others send.
-//! - `membership` makes sure that a partition belongs to a transaction before it takes the first record of it.
+//! - `membership` makes sure that a partition belongs to a transaction before it takes the first record of
+//!   it.
 
 pub(crate) mod markers;
 pub(crate) mod membership;

@@ -112,9 +112,11 @@ impl AppendError {
 /// What the log checks of a batch that belongs to a transaction.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct TransactionRules {
-    /// Whether the producer's epoch rises with each transaction, so that a marker has to be newer than the records.
+    /// Whether the producer's epoch rises with each transaction, so that a marker has to be newer than the
+    /// records.
     pub(crate) raises_epoch: bool,
-    /// `Some`: the first batch of a transaction needs this proof that the transaction's coordinator was asked.
+    /// `Some`: the first batch of a transaction needs this proof that the transaction's coordinator was
+    /// asked.
     pub(crate) verification: Option<Option<VerificationGuard>>,
 }
 
@@ -248,8 +250,9 @@ impl Partition {
     /// Waits until what was appended is settled.
     ///
     /// # Errors
-    /// `REQUEST_TIMED_OUT` at the deadline, `NOT_LEADER_OR_FOLLOWER` when the leader changed, `NOT_ENOUGH_REPLICAS_AFTER_APPEND` when fewer
-    /// replicas than wanted have it, `KAFKA_STORAGE_ERROR` when the flush failed. The records may be there all the same.
+    /// `REQUEST_TIMED_OUT` at the deadline, `NOT_LEADER_OR_FOLLOWER` when the leader changed,
+    /// `NOT_ENOUGH_REPLICAS_AFTER_APPEND` when fewer replicas than wanted have it, `KAFKA_STORAGE_ERROR` when
+    /// the flush failed. The records may be there all the same.
     pub(crate) async fn settled(&self, appended: &Appended, deadline: Instant) -> Result<(), ErrorCode> {
         let settling = async {
             match appended.awaits {
@@ -272,7 +275,8 @@ impl Partition {
         self.commits(appended.end_offset, appended.leader_epoch).await
     }
 
-    /// Waits until all below an offset is committed that was in the log when this broker led in `leader_epoch`.
+    /// Waits until all below an offset is committed that was in the log when this broker led in
+    /// `leader_epoch`.
     ///
     /// # Errors
     /// As [`Partition::committed`].
@@ -281,7 +285,8 @@ impl Partition {
         loop {
             let _place = self.high_watermark_waiters.register(end_offset, &woken);
             let is_reached = self.high_watermark() >= end_offset;
-            // Looked at after the high watermark: what another leader committed at this offset is something else.
+            // Looked at after the high watermark: what another leader committed at this offset is something
+            // else.
             let leadership = self.leadership();
             if !leadership.lasts_since(leader_epoch) {
                 return Err(self.why_lead_was_lost());
@@ -315,7 +320,8 @@ impl Partition {
         }
     }
 
-    /// The controller takes the lead away as soon as it hears of a broken disk, perhaps before those who wait for that disk are woken.
+    /// The controller takes the lead away as soon as it hears of a broken disk, perhaps before those who wait
+    /// for that disk are woken.
     fn why_lead_was_lost(&self) -> ErrorCode {
         match self.log.load().is_failed() {
             true => ErrorCode::KAFKA_STORAGE_ERROR,

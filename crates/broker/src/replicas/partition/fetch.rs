@@ -249,8 +249,8 @@ impl Partition {
         Ok(is_diverging.then_some(EpochEndOffset { epoch: found, end_offset }))
     }
 
-    /// Notes what a follower's fetch says of its log, and lets the answer tell what is committed by it. Returns what is to be proposed
-    /// to the controller.
+    /// Notes what a follower's fetch says of its log, and lets the answer tell what is committed by it.
+    /// Returns what is to be proposed to the controller.
     pub(crate) fn count_follower(
         &self,
         (replica_id, broker_epoch): (i32, i64),

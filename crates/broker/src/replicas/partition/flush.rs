@@ -46,7 +46,8 @@ impl Flushes {
 }
 
 impl Partition {
-    /// Has everything that is in the log flushed, on a helper thread. Those who wait for the high watermark are woken after it.
+    /// Has everything that is in the log flushed, on a helper thread. Those who wait for the high watermark
+    /// are woken after it.
     pub(crate) fn start_flush(self: &Arc<Self>) {
         if self.flushes.request() {
             self.flush_on_helper();
@@ -86,8 +87,8 @@ impl Partition {
         }
     }
 
-    /// Flushes again once a worker has answered those whose records are on the device now, and looked at its sockets: what they send next
-    /// comes along, instead of waiting for the flush after that.
+    /// Flushes again once a worker has answered those whose records are on the device now, and looked at its
+    /// sockets: what they send next comes along, instead of waiting for the flush after that.
     fn flush_after_a_turn(self: Arc<Self>) {
         let place = Place::Worker(self.index.unsigned_abs() as usize);
         self.environment.clone().spawn(place, move || async move {

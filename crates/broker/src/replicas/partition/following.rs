@@ -38,7 +38,8 @@ pub(crate) enum FollowError {
 }
 
 impl Partition {
-    /// Where this replica fetches on, while somebody else leads: where its log ends, or where records are missing in the middle.
+    /// Where this replica fetches on, while somebody else leads: where its log ends, or where records are
+    /// missing in the middle.
     pub(crate) fn position(&self) -> Option<Position> {
         let leadership = self.leadership();
         let log = self.log.load();
@@ -54,8 +55,8 @@ impl Partition {
         })
     }
 
-    /// Takes what the leader answered to a fetch at `asked`. True when the log has to be flushed before this replica fetches on: a
-    /// fetch tells the leader that what is before it is here for good.
+    /// Takes what the leader answered to a fetch at `asked`. True when the log has to be flushed before this
+    /// replica fetches on: a fetch tells the leader that what is before it is here for good.
     pub(crate) fn take_fetched(
         self: &Arc<Self>,
         asked: Position,
@@ -69,7 +70,8 @@ impl Partition {
             match self.append_fetched(&log, fetched, leadership.leader_epoch) {
                 Ok(appended) => match appended.flush_due {
                     FlushDue::BeforeAnswer(_) => must_flush = true,
-                    // A segment that is full goes to the device in the background: of it nothing may be lost that those behind it still have.
+                    // A segment that is full goes to the device in the background: of it nothing may be lost
+                    // that those behind it still have.
                     FlushDue::UpTo(_) => self.start_flush(),
                     FlushDue::No => {}
                 },
@@ -85,8 +87,9 @@ impl Partition {
         Ok(must_flush)
     }
 
-    /// The leader's log may start in the middle of a batch, where records were deleted. A log that has nothing from there on yet takes
-    /// the batch whole, and starts with it: what it has below is deleted, and may be of another history than the batch.
+    /// The leader's log may start in the middle of a batch, where records were deleted. A log that has
+    /// nothing from there on yet takes the batch whole, and starts with it: what it has below is deleted, and
+    /// may be of another history than the batch.
     fn append_fetched(
         &self,
         log: &Log,
@@ -128,14 +131,16 @@ impl Partition {
         self.first_missing_offset(&self.log.load()).is_some()
     }
 
-    /// Where the log is to be cut for the records that are missing behind it. What has led stays whole until the next start: it may be in
-    /// sync, and what lies behind its gap was acknowledged on the strength of that. The next start counts as after a crash, which takes the
-    /// replica out of the in-sync ones where there are others.
+    /// Where the log is to be cut for the records that are missing behind it. What has led stays whole until
+    /// the next start: it may be in sync, and what lies behind its gap was acknowledged on the strength of
+    /// that. The next start counts as after a crash, which takes the replica out of the in-sync ones where
+    /// there are others.
     fn first_missing_offset(&self, log: &Log) -> Option<i64> {
         log.first_missing_offset().filter(|_| !self.has_led.load(Ordering::Relaxed))
     }
 
-    /// Cuts the log where records are missing: they come from the leader, with all behind them. Waits for the disk.
+    /// Cuts the log where records are missing: they come from the leader, with all behind them. Waits for the
+    /// disk.
     pub(crate) fn cut_at_gap(&self, asked: Position) -> Result<(), FollowError> {
         let _leader = self.leader.lock();
         self.check_following(asked)?;
@@ -195,7 +200,8 @@ impl Partition {
         self.noted(&log, log.truncate_to(offset, self.environment.clock.now_ms()).map(drop))
     }
 
-    /// What comes behind a cut is not on the device, whatever the checkpoint has said so far: a recovery must look at it.
+    /// What comes behind a cut is not on the device, whatever the checkpoint has said so far: a recovery must
+    /// look at it.
     fn noted(&self, log: &Log, cut: Result<(), StorageError>) -> Result<(), FollowError> {
         cut.inspect_err(|error| self.log_dirs.give_up(log, error))?;
         Ok(self.log_dirs.checkpoint_cut(log)?)

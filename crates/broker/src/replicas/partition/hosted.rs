@@ -1,6 +1,7 @@
 //! Which partitions this broker has, by topic name and id.
 //!
-//! Requests read one immutable picture; whoever adds or removes partitions publishes the next. A change costs what changed.
+//! Requests read an immutable table. Adding or removing partitions publishes a new one. A change costs what
+//! changed.
 
 use std::hash::{BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;

@@ -1,8 +1,8 @@
-//! Who leads a partition, and what its leader machine decides here.
+//! A partition's leadership, and the driver of its leader machine.
 //!
-//! The machine is behind a lock of its own, which a lone replica's appends and fetches do not take: the log itself commits what they
-//! append. Whoever takes the lead or gives it up holds the lock, so what a follower fetched and what the controller answered counts in
-//! the epoch it was meant for, or not at all.
+//! The machine is behind a lock of its own, which a lone replica's appends and fetches do not take: the log
+//! itself commits what they append. Leadership changes under the lock, so a follower's fetch or a
+//! controller's answer counts only in the epoch that it was meant for.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -191,10 +191,12 @@ impl Partition {
         self.step(|leader, moment| leader.proposal_answered(proposal, answer, moment))
     }
 
-    /// A follower fetched in `leader_epoch`, −1 where it did not say. Returns what is to be proposed to the controller.
+    /// A follower fetched in `leader_epoch`, −1 where it did not say. Returns what is to be proposed to the
+    /// controller.
     ///
     /// # Errors
-    /// As [`Partition::check_leader`], and `NOT_LEADER_OR_FOLLOWER` for an earlier incarnation of the follower.
+    /// As [`Partition::check_leader`], and `NOT_LEADER_OR_FOLLOWER` for an earlier incarnation of the
+    /// follower.
     pub(super) fn follower_fetched(
         &self,
         leader_epoch: i32,
@@ -242,7 +244,8 @@ impl Partition {
         Ok(offset)
     }
 
-    /// Waits until no replica that is there has records below an offset. Returns where the least log start is.
+    /// Waits until no replica that is there has records below an offset. Returns where the least log start
+    /// is.
     ///
     /// # Errors
     /// `REQUEST_TIMED_OUT` at the deadline, `NOT_LEADER_OR_FOLLOWER` when this broker does not lead.
@@ -313,7 +316,8 @@ impl Partition {
         self.carry_out(step)
     }
 
-    /// Wakes those who wait for replicas to delete records: one of them may be gone now, or fenced, and not count any more.
+    /// Wakes those who wait for replicas to delete records: one of them may be gone now, or fenced, and not
+    /// count any more.
     fn note_low_watermark(&self, leader: &Leader) {
         self.low_watermark_waiters.advance(leader.low_watermark(self.log_start_offset()));
     }

@@ -1,12 +1,12 @@
 //! A partition on this broker: its log, who leads it, and those who wait for it.
 //!
-//! What the only replica appends is committed at once, or, where `flush.messages` says so, once it is on the device. Where there are
-//! followers, the leader machine of `klamm-replica` says what is.
+//! With a single replica an append is committed at once, or after its flush if `flush.messages` demands one.
+//! With followers, the leader machine of `klamm-replica` advances the high watermark.
 //!
 //! Invariants:
 //! - The high watermark is raised before those who wait for it are woken, so whoever wakes sees it.
-//! - Where an append is to be flushed before it is answered, the leader's copy counts only after the flush, and a follower fetches on
-//!   only after it.
+//! - Where an append is to be flushed before it is answered, the leader's copy counts only after the flush,
+//!   and a follower fetches on only after it.
 //! - Nobody appends for a leader's epoch that is over: the log itself refuses it.
 
 mod append;
@@ -185,7 +185,8 @@ impl Partition {
         ProduceRules { now_ms, ..self.settings.load().produce }
     }
 
-    /// Puts another log in the place of the present one: a replica that moved to another directory, and is on the device there.
+    /// Puts another log in the place of the present one: a replica that moved to another directory, and is on
+    /// the device there.
     pub(crate) fn replace_log(&self, log: Arc<Log>) {
         {
             let _configuring = self.configuring.lock();
@@ -244,7 +245,8 @@ impl Partition {
         waiters.into_iter().for_each(|waiters| waiters.wake_all());
     }
 
-    /// The log's bytes from the batch that holds `offset` on, up to the log end: at least one batch, if there is one.
+    /// The log's bytes from the batch that holds `offset` on, up to the log end: at least one batch, if there
+    /// is one.
     pub(crate) fn read_bytes(&self, offset: i64, bytes_max: usize) -> Result<Vec<u8>, LogReadError> {
         let read = || {
             let log = self.log.load();

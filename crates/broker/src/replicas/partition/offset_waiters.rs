@@ -1,7 +1,8 @@
 //! Waiting until an offset is reached.
 //!
-//! A partition has one of these for its high watermark. A long poll at offset 7 waits for 8, a produce request whose last
-//! record is 7 waits for 8; when the offset advances, exactly those that are due are woken, without a look at the others.
+//! A partition has one of these for its high watermark. A long poll at offset 7 waits for 8, a produce
+//! request whose last record is 7 waits for 8; when the offset advances, exactly those that are due are
+//! woken, without a look at the others.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +13,8 @@ use tokio::sync::Notify;
 
 /// Those who wait, by the offset they wait for.
 pub(crate) struct OffsetWaiters {
-    /// The least offset waited for, so that advancing past nobody takes no lock. `i64::MAX` when nobody waits.
+    /// The least offset waited for, so that advancing past nobody takes no lock. `i64::MAX` when nobody
+    /// waits.
     least: AtomicI64,
     next_id: AtomicU64,
     by_offset: Mutex<BTreeMap<(i64, u64), Arc<Notify>>>,
@@ -31,8 +33,8 @@ impl Default for OffsetWaiters {
 }
 
 impl OffsetWaiters {
-    /// Has `notify` notified once the offset is at least `offset`. Look at the offset again after this call: it may have been
-    /// reached before.
+    /// Has `notify` notified once the offset is at least `offset`. Look at the offset again after this call:
+    /// it may have been reached before.
     pub(crate) fn register(self: &Arc<Self>, offset: i64, notify: &Arc<Notify>) -> Waiting {
         let key = (offset, self.next_id.fetch_add(1, Ordering::Relaxed));
         let mut by_offset = self.by_offset.lock();

@@ -29,7 +29,8 @@ pub(crate) struct PartitionSettings {
 }
 
 impl PartitionSettings {
-    /// The settings of a topic as the metadata has them, over the broker's own; and those that are not valid and left out.
+    /// The settings of a topic as the metadata has them, over the broker's own; and those that are not valid
+    /// and left out.
     pub(crate) fn stored(
         image: &MetadataImage,
         topic: &str,
@@ -76,7 +77,8 @@ fn log_config(topic: &TopicConfig, broker: &BrokerConfig) -> LogConfig {
     }
 }
 
-/// A record of the last segment cannot be compacted, so a segment ends before its first record has waited for too long.
+/// A record of the last segment cannot be compacted, so a segment ends before its first record has waited for
+/// too long.
 fn segment_ms(topic: &TopicConfig) -> i64 {
     match topic.cleanup_policy.compact {
         true => topic.segment_ms.min(topic.max_compaction_lag_ms),

@@ -1,5 +1,5 @@
-//! What a fetcher does with a leader's answer: records are appended straight from the received frame; what waits on the disk (cutting the
-//! log, flushing) goes to a helper thread, with all of an answer's partitions at once.
+//! Handles a leader's Fetch response. Records are appended straight from the received frame. Truncations and
+//! flushes wait on the disk, so they go to a helper thread, all partitions of a response together.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -176,7 +176,8 @@ pub(super) async fn carry_out(
         return Ok(());
     }
     let mut work = Vec::with_capacity(duties.len());
-    // Should the leader be gone, what was appended is flushed all the same: the next request says that it is held.
+    // Should the leader be gone, what was appended is flushed all the same: the next request says that it is
+    // held.
     let mut connected = Ok(());
     for (key, asked, duty) in duties {
         let Some(known) = followed.get_mut(&key) else { continue };

@@ -1,7 +1,7 @@
 //! One fetcher: a task with one connection to one leader's broker.
 //!
-//! When something is to be followed that was not, a fetch that waits at the leader is given up, with its connection: the new partition
-//! would wait behind it.
+//! When something is to be followed that was not, a fetch that waits at the leader is given up, with its
+//! connection: the new partition would wait behind it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -184,7 +184,8 @@ impl Task {
     }
 }
 
-/// The wait before the next attempt: short at first, since leaders move quickly, and `replica.fetch.backoff.ms` at most.
+/// The wait before the next attempt: short at first, since leaders move quickly, and
+/// `replica.fetch.backoff.ms` at most.
 pub(super) fn back_off_ms(broker: &Broker, failures: u32) -> u64 {
     let max = broker.config().replica_fetch_backoff_ms.max(0) as u64;
     REPLICA_RETRY_MS_MIN.saturating_mul(1 << failures.min(16)).min(max)

@@ -1,4 +1,5 @@
-//! Which fetcher fetches which partition: `num.replica.fetchers` for each broker that leads something that is followed here.
+//! Which fetcher fetches which partition: `num.replica.fetchers` for each broker that leads something that is
+//! followed here.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

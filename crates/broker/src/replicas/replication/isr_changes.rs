@@ -1,4 +1,5 @@
-//! In-sync replicas that leaders here propose, on their way to the controller: all that wait go in one request, one request at a time.
+//! In-sync replicas that leaders here propose, on their way to the controller: all that wait go in one
+//! request, one request at a time.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

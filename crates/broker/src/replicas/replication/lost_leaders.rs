@@ -1,8 +1,8 @@
 //! Leaders that have just gone: a follower's connection has ended, and the metadata does not know of it yet.
 //!
-//! A client whose leader dies asks another broker for the successor within milliseconds, when there is none. Told of the dead leader again,
-//! some clients wait a second before they ask once more. So an answer that would name a lost leader waits until the election is published,
-//! as long as an election takes at most.
+//! A client whose leader dies asks another broker for the successor within milliseconds, when there is none.
+//! Told of the dead leader again, some clients wait a second before they ask once more. So an answer that
+//! would name a lost leader waits until the election is published, as long as an election takes at most.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,7 +24,8 @@ pub(crate) struct LostLeaders {
 }
 
 impl LostLeaders {
-    /// A connection to a leader has ended, or it refuses one. Only the first time counts until it answers again.
+    /// A connection to a leader has ended, or it refuses one. Only the first time counts until it answers
+    /// again.
     pub(super) fn lose(&self, leader_id: i32, now_ms: i64) {
         self.since_ms.lock().entry(leader_id).or_insert(now_ms);
         self.is_any.store(true, Ordering::Release);
@@ -52,7 +53,8 @@ impl LostLeaders {
         since_ms.iter().filter(|(_, since_ms)| is_recent(**since_ms)).map(|(id, _)| *id).collect()
     }
 
-    /// Waits until `names` finds none of the lost leaders any more, looking again whenever there is new metadata or a leader answers.
+    /// Waits until `names` finds none of the lost leaders any more, looking again whenever there is new
+    /// metadata or a leader answers.
     async fn wait_until_unnamed(
         &self,
         mut images: watch::Receiver<()>,
@@ -80,7 +82,8 @@ impl Broker {
         self.fetchers().lost_leaders().recent(self.environment().clock.monotonic_ms())
     }
 
-    /// Whether an answer from the present metadata would name a lost leader; `names` looks for any of the given ones.
+    /// Whether an answer from the present metadata would name a lost leader; `names` looks for any of the
+    /// given ones.
     pub(crate) fn names_lost_leader(&self, names: impl Fn(&MetadataImage, &BTreeSet<i32>) -> bool) -> bool {
         let lost = self.lost_leaders();
         !lost.is_empty() && names(&self.image(), &lost)

@@ -1,8 +1,10 @@
-//! Replication between brokers: fetchers that follow leaders elsewhere, and in-sync replicas on their way to the controller.
+//! Replication between brokers: fetchers that follow leaders elsewhere, and in-sync replicas on their way to
+//! the controller.
 //!
 //! Invariants:
 //! - A partition is fetched by one fetcher at most, and only while another broker leads it.
-//! - What a leader answered counts only in the leader epoch, and at the place in the log, for which it was asked.
+//! - What a leader answered counts only in the leader epoch, and at the place in the log, for which it was
+//!   asked.
 
 mod answers;
 mod fetcher;
@@ -29,7 +31,8 @@ pub(crate) fn start(broker: &Arc<Broker>) {
     broker.environment().spawn(Place::Control, move || check_lag(checking));
 }
 
-/// Looks for followers that lag, often enough that none does so for much more than half as long again as it may.
+/// Looks for followers that lag, often enough that none does so for much more than half as long again as it
+/// may.
 async fn check_lag(broker: Arc<Broker>) {
     loop {
         let interval_ms = (broker.config().replica_lag_time_max_ms / 2).max(1) as u64;

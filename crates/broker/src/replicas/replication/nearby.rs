@@ -21,8 +21,8 @@ impl Nearby {
             .then(|| Self { rack: rack.to_owned(), image: broker.image().clone() })
     }
 
-    /// The follower to read from; none where the leader is as good. Only replicas in sync that have the offset are asked for: who
-    /// lags would keep the consumer behind.
+    /// The follower to read from; none where the leader is as good. Only replicas in sync that have the
+    /// offset are asked for: who lags would keep the consumer behind.
     pub(crate) fn replica(&self, broker: &Broker, partition: &Partition, offset: i64) -> Option<i32> {
         if self.is_here(broker.node_id()) {
             return None;

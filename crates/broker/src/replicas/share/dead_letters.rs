@@ -1,7 +1,7 @@
 //! Records that a share group has given up go to its dead-letter topic (KIP-1191).
 //!
-//! The topic must exist and allow it, and its name has to begin as the broker's settings say. What cannot be brought there is
-//! dropped with a warning: a record that is given up must not hold up those behind it for ever.
+//! The topic must exist and allow it, and its name has to begin as the broker's settings say. A record that
+//! cannot be written there is dropped with a warning, so that it does not block later records for ever.
 
 use std::sync::Arc;
 use std::time::Duration;

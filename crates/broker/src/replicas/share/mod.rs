@@ -1,8 +1,9 @@
-//! What share groups have of the partitions that are led here (KIP-932).
+//! Share partitions of the partitions that this broker leads (KIP-932).
 //!
-//! Drives the machines of `klamm_replica::share`: one [`SharedPartition`] for each partition and group that consumes it,
-//! and the sessions of all members. What members have done with records is kept by the share coordinators; a shared
-//! partition is loaded from there when somebody first fetches, and forgotten when its group has no session here any more.
+//! Drives the machines of `klamm_replica::share`: one [`SharedPartition`] for each partition and group that
+//! consumes it, and the sessions of all members. The share coordinators store the delivery state. A share
+//! partition is loaded from there at the first fetch, and dropped when its group has no session here any
+//! more.
 
 mod dead_letters;
 mod fetch;

@@ -1,4 +1,4 @@
-//! What is set for the records of a share group: by the group itself, else by the broker.
+//! A share group's delivery settings: the group's own, or else the broker's.
 
 use klamm_config::BrokerConfig;
 use klamm_coordinator::Ranged;

@@ -1,10 +1,12 @@
 //! One member's life in a group whose coordinator assigns (KIP-848): sans-IO.
 //!
-//! There is one request, the heartbeat. It tells the subscription and the partitions that the member has; its answer tells
-//! the member's epoch and, when they have changed, the partitions it should have. What is too much is given up first;
-//! when the next heartbeat says so, the coordinator gives what others have given up for this member.
+//! There is one request, the heartbeat. It tells the subscription and the partitions that the member has; its
+//! answer tells the member's epoch and, when they have changed, the partitions it should have. Revoked
+//! partitions are given up first. Once a heartbeat confirms that, the coordinator assigns the partitions that
+//! other members have released.
 //!
-//! The caller carries out the [`Action`]s that [`AssignedMembership::poll`] returns, in order, and reports what came of them.
+//! The caller carries out the [`Action`]s that [`AssignedMembership::poll`] returns, in order, and reports
+//! what came of them.
 //!
 //! Invariants:
 //! - At most one heartbeat and one look-up of the coordinator are on their way.

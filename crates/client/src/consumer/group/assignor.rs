@@ -1,8 +1,8 @@
 //! Assignors: how a group's leader shares partitions out. Pure functions of the members and the topics.
 //!
-//! `range` and `roundrobin` give what the Java client gives. The sticky assignor keeps to Java's contract (balanced,
-//! then as little movement as possible, and under the cooperative protocol a partition is given away only after
-//! its owner let go of it) but not to its tie-breaking, which no other member can observe.
+//! `range` and `roundrobin` give what the Java client gives. The sticky assignor keeps to Java's contract
+//! (balanced, then as little movement as possible, and under the cooperative protocol a partition is given
+//! away only after its owner let go of it) but not to its tie-breaking, which no other member can observe.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -164,8 +164,8 @@ fn sorted(mut partitions: Vec<TopicPartition>) -> Vec<TopicPartition> {
     partitions
 }
 
-/// What each member may keep: partitions that exist, that it still wants, and that nobody claims more recently.
-/// Two claims of the same generation cancel each other out: neither is to be believed.
+/// What each member may keep: partitions that exist, that it still wants, and that nobody claims more
+/// recently. Two claims of the same generation cancel each other out: neither is to be believed.
 fn kept_claims(members: &[&Member], partitions: &[TopicPartition]) -> Vec<Vec<TopicPartition>> {
     let known: BTreeSet<&TopicPartition> = partitions.iter().collect();
     let mut claims: BTreeMap<&TopicPartition, (i32, Option<usize>)> = BTreeMap::new();

@@ -57,8 +57,8 @@ impl GroupMember {
         either!(self, group_said(code, now_ms));
     }
 
-    /// Whom the coordinator is told that leaves when the consumer is closed. A static member of the classic protocol says
-    /// nothing: it is expected back.
+    /// Whom the coordinator is told that leaves when the consumer is closed. A static member of the classic
+    /// protocol says nothing: it is expected back.
     pub(crate) fn leaving_id(&self) -> Option<&str> {
         match self {
             Self::Classic(member) => member.member_id().filter(|_| member.instance_id().is_none()),

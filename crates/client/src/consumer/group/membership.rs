@@ -1,13 +1,15 @@
 //! One member's life in a classic group: sans-IO.
 //!
-//! Join, be given partitions, send heartbeats, join again when the group changes. With eager assignors a member
-//! gives everything up before it joins; with cooperative ones only it gives up what the new assignment takes away,
-//! and then joins again so that others can have it (KIP-429).
+//! Join, be given partitions, send heartbeats, join again when the group changes. With eager assignors a
+//! member gives everything up before it joins; with cooperative ones only it gives up what the new assignment
+//! takes away, and then joins again so that others can have it (KIP-429).
 //!
-//! The caller carries out the [`Action`]s that [`Membership::poll`] returns, in order, and reports what came of them.
+//! The caller carries out the [`Action`]s that [`Membership::poll`] returns, in order, and reports what came
+//! of them.
 //!
 //! Invariants:
-//! - At most one join, sync or coordinator look-up is on its way, at most one count of partitions, and at most one heartbeat.
+//! - At most one join, sync or coordinator look-up is on its way, at most one count of partitions, and at
+//!   most one heartbeat.
 //! - A partition is in `owned` from the `Assigned` that names it until after it was given up or lost.
 //! - Nothing is joined while partitions are being given up.
 
@@ -43,7 +45,8 @@ pub(crate) enum Action {
     Sync(Sync),
     /// Send Heartbeat and report [`Membership::heartbeat_answered`].
     Heartbeat(Identity),
-    /// Send ConsumerGroupHeartbeat and report [`AssignedMembership::answered`](super::assigned::AssignedMembership::answered).
+    /// Send ConsumerGroupHeartbeat and report
+    /// [`AssignedMembership::answered`](super::assigned::AssignedMembership::answered).
     Beat(Beat),
     /// Finish with these partitions, commit, and report [`Membership::gave_up`].
     GiveUp(Vec<TopicPartition>),
@@ -208,7 +211,8 @@ impl Membership {
         }
     }
 
-    /// When [`Membership::poll`] has something to do even if nothing happens; `None` while it waits for a report.
+    /// When [`Membership::poll`] has something to do even if nothing happens; `None` while it waits for a
+    /// report.
     pub(crate) fn next_ms(&self) -> Option<i64> {
         let is_due = matches!(self.phase, Phase::Unjoined | Phase::Syncing { request: Some(_), .. });
         let request = (is_due && !self.is_request_sent).then_some(self.not_before_ms);
@@ -258,8 +262,9 @@ impl Membership {
         }
     }
 
-    /// The join or sync that is due, once the one before is answered: a coordinator takes a second join for that of another member, or
-    /// for one that makes the first void, and does not say which of them an answer is for.
+    /// The join or sync that is due, once the one before is answered: a coordinator takes a second join for
+    /// that of another member, or for one that makes the first void, and does not say which of them an answer
+    /// is for.
     fn request(&mut self) -> Option<Action> {
         if self.is_request_sent {
             return None;
@@ -379,7 +384,8 @@ impl Membership {
         self.leads = answer.leader == self.identity.member_id;
         let members: Vec<Member> = answer.members.into_iter().map(member).collect();
         if answer.skip_assignment && self.leads && !self.is_counting {
-            // A leader that comes back finds the assignment made, and looks after the topics from now on (KIP-814).
+            // A leader that comes back finds the assignment made, and looks after the topics from now on
+            // (KIP-814).
             self.is_counting = true;
             self.pending.push(Action::CountPartitions(topics_of(&members)));
         }
@@ -389,7 +395,8 @@ impl Membership {
         };
     }
 
-    /// The subscription has changed since. What stays of such an answer is the name that the group knows us by.
+    /// The subscription has changed since. What stays of such an answer is the name that the group knows us
+    /// by.
     fn joined_too_late(&mut self, answer: Joined) {
         let is_named = !answer.code.is_error() || answer.code == ErrorCode::MEMBER_ID_REQUIRED;
         match self.phase {

@@ -80,7 +80,8 @@ pub(crate) struct Committer {
     pub(crate) member_id: String,
     pub(crate) instance_id: Option<String>,
     pub(crate) generation: i32,
-    /// How often all partitions were lost. A coordinator that was restarted may give a generation's number out once more.
+    /// How often all partitions were lost. A coordinator that was restarted may give a generation's number
+    /// out once more.
     pub(crate) losses: u64,
 }
 

@@ -1,5 +1,5 @@
-//! What consumers tell each other through JoinGroup and SyncGroup: an int16 version, then the structure. A newer
-//! version than we know is read as the newest we know; what it has more stands behind (KIP-54).
+//! Subscriptions and assignments in JoinGroup and SyncGroup: an int16 version, then the structure. An unknown
+//! newer version is read as the newest known one, since new fields are only appended (KIP-54).
 
 use klamm_protocol::messages::consumer_protocol_assignment::{
     ConsumerProtocolAssignment, TopicPartition as AssignedTopic,

@@ -1,4 +1,4 @@
-//! The group side of a consumer, told what came of its requests; nothing is sent.
+//! Tests that feed responses to the group side of a consumer; nothing is sent.
 
 use super::*;
 use crate::consumer::Consumer;

@@ -54,7 +54,8 @@ fn without_a_policy_a_missing_offset_is_an_error() {
     assert_eq!(positions.fetchable(0).ready.len(), 1);
 }
 
-/// A seek between the choice of what to fetch and the request: nobody would take the answer, so it is not asked for.
+/// A seek between the choice of what to fetch and the request: nobody would take the answer, so it is not
+/// asked for.
 #[test]
 fn a_fetch_for_a_partition_that_moved_on_does_not_hold_it_up() {
     let mut positions = positions(AutoOffsetReset::Latest);

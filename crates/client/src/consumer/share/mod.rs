@@ -1,8 +1,9 @@
-//! The share consumer (KIP-932): a member of a share group, which shares partitions with others and acknowledges
-//! each record.
+//! The share consumer (KIP-932): a member of a share group, which shares partitions with others and
+//! acknowledges each record.
 //!
-//! [`membership`] keeps the member in its group; [`session`] says what to ask each leader. Records are fetched when
-//! the application asks for them and not ahead, since they are this member's for a limited time only.
+//! [`membership`] keeps the member in its group; [`session`] says what to ask each leader. Records are
+//! fetched when the application asks for them and not ahead, since they are this member's for a limited time
+//! only.
 
 mod membership;
 mod records;
@@ -67,11 +68,11 @@ enum Answer {
     Acknowledged(Result<Response, RequestError>),
 }
 
-/// A member of a share group. Records are delivered to one member at a time, and again if they are not acknowledged
-/// in time; how often is for the group's settings to say.
+/// A member of a share group. Records are delivered to one member at a time, and again if they are not
+/// acknowledged in time; how often is for the group's settings to say.
 ///
-/// A clean end is [`ShareConsumer::close`]. Without it the records that are left go to others when the connection
-/// ends.
+/// A clean end is [`ShareConsumer::close`]. Without it the records that are left go to others when the
+/// connection ends.
 pub struct ShareConsumer {
     cluster: Arc<Cluster>,
     config: ConsumerConfig,
@@ -87,8 +88,8 @@ pub struct ShareConsumer {
 }
 
 impl ShareConsumer {
-    /// A member of the group `group.id` of the cluster that `config` names. Where the group begins, and which records
-    /// of transactions it sees, are settings of the group. Must be called within a tokio runtime.
+    /// A member of the group `group.id` of the cluster that `config` names. Where the group begins, and which
+    /// records of transactions it sees, are settings of the group. Must be called within a tokio runtime.
     pub fn new(config: ConsumerConfig) -> Result<Self, ConfigError> {
         Self::with_network(config, Arc::new(TcpNetwork))
     }
@@ -194,8 +195,8 @@ impl ShareConsumer {
     /// Acknowledges what was delivered, and waits until that is stored.
     ///
     /// # Errors
-    /// The first one. Records whose time was over are delivered again. After `SHARE_SESSION_NOT_FOUND` they may be:
-    /// the session ended before the leader confirmed their acknowledgements.
+    /// The first one. Records whose time was over are delivered again. After `SHARE_SESSION_NOT_FOUND` they
+    /// may be: the session ended before the leader confirmed their acknowledgements.
     pub async fn commit(&mut self) -> Result<(), ConsumeError> {
         self.sessions.values_mut().for_each(|session| session.unconfirmed = None);
         self.finish_delivered();

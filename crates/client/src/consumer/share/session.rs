@@ -1,4 +1,4 @@
-//! A share session with one leader: what it knows, and what it has to be told. Sans-IO.
+//! A share session with one leader: its partitions, and the changes still to be sent. Sans-IO.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,7 +27,8 @@ pub(super) struct Session {
 }
 
 impl Session {
-    /// Keeps acknowledgements for the next request. A session that is gone has given back its records already.
+    /// Keeps acknowledgements for the next request. A session that is gone has given back its records
+    /// already.
     pub(super) fn add(&mut self, place: Place, batches: Vec<AcknowledgementBatch>) {
         if self.known.contains(&place) {
             self.acknowledgements.entry(place).or_default().extend(batches);
@@ -122,7 +123,8 @@ impl Session {
         self.in_flight = None;
     }
 
-    /// The leader does not know the session, or it cannot be told whether it does: the next request opens another.
+    /// The leader does not know the session, or it cannot be told whether it does: the next request opens
+    /// another.
     pub(super) fn lost(&mut self) {
         let waiting = self.acknowledgements.keys().next().copied();
         *self = Self { unconfirmed: self.unconfirmed.or(self.in_flight).or(waiting), ..Self::default() };

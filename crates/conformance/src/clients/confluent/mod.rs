@@ -19,7 +19,8 @@ const fn check(name: &'static str, run: fn(&Stage<'_>) -> Verdict) -> Check {
     Check::new("confluent-kafka", name, Needs::Broker, run)
 }
 
-/// Records with keys, headers, nulls and times, over three partitions, equal and in order when they come back.
+/// Records with keys, headers, nulls and times, over three partitions, equal and in order when they come
+/// back.
 fn round_trip(stage: &Stage<'_>, codec: &str, is_idempotent: bool) -> Verdict {
     let count = stage.records(50_000, 1_000_000).to_string();
     let args = [stage.bootstrap, &stage.own("records"), codec, &count, &is_idempotent.to_string()];

@@ -22,7 +22,8 @@ const COMPLAINTS: &[&str] = &[
     "The following",
 ];
 
-/// Segments with all records, both indexes, producer snapshots, the offsets topic and the metadata log, each decoded.
+/// Segments with all records, both indexes, producer snapshots, the offsets topic and the metadata log, each
+/// decoded.
 pub(super) fn dump_log_segments(stage: &Stage<'_>) -> Verdict {
     let folder = NodeFolder::create(stage.scratch().join("node"), &[])?;
     for _ in 0..2 {

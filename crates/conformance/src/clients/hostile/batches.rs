@@ -1,5 +1,5 @@
-//! Malformed record batches in well-formed requests, made from real batches of every codec. What is accepted all the same has to be
-//! something that a client can read.
+//! Malformed record batches in well-formed requests, made from real batches of every codec. What is accepted
+//! all the same has to be something that a client can read.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -37,8 +37,8 @@ pub(super) fn malformed_batches(stage: &Stage<'_>) -> Verdict {
     siege.end()
 }
 
-/// Kafka's own consumer, which checks CRCs, reads the partition to its end. (librdkafka does not get past a length below −1, which
-/// Kafka takes for null.)
+/// Kafka's own consumer, which checks CRCs, reads the partition to its end. (librdkafka does not get past a
+/// length below −1, which Kafka takes for null.)
 fn read_back(stage: &Stage<'_>, address: &str, topic: &str) -> Verdict {
     let group = stage.own("reader");
     let args = format!(
@@ -72,7 +72,8 @@ fn attack(address: &str, topic: &str, batches: &[Vec<u8>], seed: u64, count: usi
     Ok(accepted)
 }
 
-/// Every other one gets the length and the CRC of its bytes, so that changes reach what lies behind those checks.
+/// Every other one gets the length and the CRC of its bytes, so that changes reach what lies behind those
+/// checks.
 fn batch(random: &mut Random, batches: &[Vec<u8>]) -> Vec<u8> {
     let mut batch = random.of(batches).clone();
     random.mutate(&mut batch, batches);

@@ -10,7 +10,8 @@ use crate::stage::Stage;
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// All are answered when they come and again when all are there; they cost little, and what they cost is given back.
+/// All are answered when they come and again when all are there; they cost little, and what they cost is
+/// given back.
 pub(super) fn many_connections(stage: &Stage<'_>) -> Verdict {
     let count = stage.records(1_000, 10_000);
     let siege = Siege::start(stage, &[])?;

@@ -16,8 +16,8 @@ const ATTACKERS: usize = 8;
 /// A request may rightly wait for more to come; nobody waits with it.
 const PATIENCE: Duration = Duration::from_millis(50);
 
-/// Requests that may do what they ask for when a change leaves them well-formed. Others change the cluster, as is
-/// their right, and are sent only when they are malformed.
+/// Requests that may do what they ask for when a change leaves them well-formed. Others change the cluster,
+/// as is their right, and are sent only when they are malformed.
 const HARMLESS: &[ApiKey] = &[
     ApiKey::Produce,
     ApiKey::Fetch,

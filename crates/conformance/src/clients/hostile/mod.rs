@@ -1,5 +1,6 @@
-//! Hostile input against the running binary: malformed frames and batches made from real ones, and peers that hold on to what they
-//! have, with normal clients beside them, whose answers are checked, and an eye on the broker's memory.
+//! Hostile input against the running binary: malformed frames and batches made from real ones, and peers that
+//! hold on to what they have, with normal clients beside them, whose answers are checked, and an eye on the
+//! broker's memory.
 
 use crate::check::{Check, Needs, Verdict};
 use crate::stage::Stage;

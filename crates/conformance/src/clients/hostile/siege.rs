@@ -22,7 +22,8 @@ const PAUSE: Duration = Duration::from_millis(10);
 /// For an answer, on a machine that is busy with the attack.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// A few hundred bytes for each partition of `__consumer_offsets`, buffers, and what the attackers' connections hold.
+/// A few hundred bytes for each partition of `__consumer_offsets`, buffers, and what the attackers'
+/// connections hold.
 const KLAMM_KIB_MAX: u64 = 192 << 10;
 /// Its heap and what the JVM needs besides.
 const KAFKA_KIB_MAX: u64 = 6 << 20;
@@ -38,7 +39,8 @@ pub(super) struct Siege<'a> {
 }
 
 impl<'a> Siege<'a> {
-    /// A node with these settings, and its normal clients. The producer is left out where no Python can run it.
+    /// A node with these settings, and its normal clients. The producer is left out where no Python can run
+    /// it.
     pub(super) fn start(stage: &'a Stage<'a>, settings: &[(&str, &str)]) -> Verdict<Self> {
         let software =
             stage.software.ok_or_else(|| Fault::Skipped("it watches a process of its own".to_owned()))?;

@@ -18,7 +18,8 @@ pub(super) const CHECKS: &[Check] = &[
     check("describe-producers", describe_producers),
 ];
 
-/// No API is unknown to the tool's client, and each of these is usable in Kafka 4.4's newest version the client knows.
+/// No API is unknown to the tool's client, and each of these is usable in Kafka 4.4's newest version the
+/// client knows.
 fn broker_api_versions(stage: &Stage<'_>) -> Verdict {
     let came = stage.admin("BrokerApiVersionsCommand", "")?;
     expect_all(&came, &[&format!("{} (id: 1 rack: null isFenced: false) -> (", stage.bootstrap)])?;

@@ -61,7 +61,8 @@ fn filters(stage: &Stage<'_>) -> Verdict {
 fn delete_records(stage: &Stage<'_>) -> Verdict {
     let topic = stage.own("shortened");
     create(stage, &topic, 2)?;
-    // Without keys a batch goes to one partition, so both are asked for more than either may hold but the end.
+    // Without keys a batch goes to one partition, so both are asked for more than either may hold but the
+    // end.
     produce(stage, &topic, "0\n1\n2\n3\n4\n")?;
     let ends = stage.admin("GetOffsetShell", &format!("--topic {topic}"))?;
     let end = |partition: usize| {

@@ -1,4 +1,5 @@
-//! What needs several brokers: moves under a throttle, elections of leaders, folders and features of three nodes.
+//! What needs several brokers: moves under a throttle, elections of leaders, folders and features of three
+//! nodes.
 
 use serde_json::Value;
 

@@ -1,4 +1,5 @@
-//! The clients of Kafka's system tests, which report each event as JSON: VerifiableProducer and VerifiableConsumer.
+//! The clients of Kafka's system tests, which report each event as JSON: VerifiableProducer and
+//! VerifiableConsumer.
 
 use serde_json::Value;
 
@@ -23,8 +24,8 @@ fn verifiable(stage: &Stage<'_>) -> Verdict {
     expect(commits.peek().is_some() && commits.all(|done| done), "every commit to succeed", || said.clone())
 }
 
-/// A consumer with Kafka's default limits that is far behind: each partition has more than `max.partition.fetch.bytes`, and all
-/// together more than `fetch.max.bytes`.
+/// A consumer with Kafka's default limits that is far behind: each partition has more than
+/// `max.partition.fetch.bytes`, and all together more than `fetch.max.bytes`.
 fn catch_up(stage: &Stage<'_>) -> Verdict {
     let (topic, count) = (stage.own("behind"), 72_000);
     create(stage, &topic, 60)?;

@@ -13,8 +13,8 @@ const KAFKAS: usize = 2;
 const OURS: usize = 3;
 const PARTITIONS: usize = 3;
 
-/// It registers, follows Kafka's leaders into the ISR, leads partitions that Kafka's brokers follow, is killed and comes back
-/// under load, as is the other; in the end the replicas have equal bytes.
+/// It registers, follows Kafka's leaders into the ISR, leads partitions that Kafka's brokers follow, is
+/// killed and comes back under load, as is the other; in the end the replicas have equal bytes.
 pub(super) fn among_kafkas(stage: &Stage<'_>) -> Verdict {
     let ours = software(stage)?;
     let members = [(&Software::Kafka, "broker,controller"), (&Software::Kafka, "broker"), (ours, "broker")];

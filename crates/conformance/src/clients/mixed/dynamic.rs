@@ -1,4 +1,5 @@
-//! A quorum whose voters are in the metadata log: Kafka's begins it, others join, and disks are replaced under either leader.
+//! A quorum whose voters are in the metadata log: Kafka's begins it, others join, and disks are replaced
+//! under either leader.
 
 use std::process::Command;
 
@@ -23,8 +24,8 @@ const SETTINGS: [(&str, &str); 3] = [
     ("default.replication.factor", "2"),
 ];
 
-/// Our controller is added by Kafka's tool and by ours, is elected, serves brokers of both kinds under load, and gives a snapshot to
-/// a Kafka controller whose disk was replaced; then the same the other way round.
+/// Our controller is added by Kafka's tool and by ours, is elected, serves brokers of both kinds under load,
+/// and gives a snapshot to a Kafka controller whose disk was replaced; then the same the other way round.
 pub(super) fn voters(stage: &Stage<'_>) -> Verdict {
     let ours = software(stage)?;
     let kafkas = &Software::Kafka;
@@ -150,7 +151,8 @@ fn loaded(stage: &Stage<'_>, cluster: &mut Cluster<'_>) -> Verdict<usize> {
     producer.finish()
 }
 
-/// The leader's log no longer begins at its first record; this controller loses its disk, and takes the leader's snapshot.
+/// The leader's log no longer begins at its first record; this controller loses its disk, and takes the
+/// leader's snapshot.
 fn replaced(stage: &Stage<'_>, cluster: &mut Cluster<'_>, leader: usize, node: usize) -> Verdict {
     wait_until("a log that begins with a snapshot", || {
         let first = cluster.folder(leader).data().join(FIRST_SNAPSHOT);
@@ -174,7 +176,8 @@ fn metadata(cluster: &Cluster<'_>, node: usize) -> std::path::PathBuf {
     cluster.folder(node).data().join("__cluster_metadata-0")
 }
 
-/// What the leader and our controller both have is the same, and each software's tool reads what the other wrote.
+/// What the leader and our controller both have is the same, and each software's tool reads what the other
+/// wrote.
 fn compared(stage: &Stage<'_>, cluster: &Cluster<'_>, leader: usize, topics: &[String]) -> Verdict {
     let (theirs, ours) = (logs::log(&metadata(cluster, leader))?, logs::log(&metadata(cluster, OURS))?);
     let starts = [logs::first_offset(&theirs), logs::first_offset(&ours)].into_iter().flatten().max();

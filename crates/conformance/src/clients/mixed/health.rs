@@ -8,7 +8,8 @@ use crate::stage::Stage;
 const FILTERS: [&str; 3] =
     ["--under-replicated-partitions", "--unavailable-partitions", "--under-min-isr-partitions"];
 
-/// They show nothing that is amiss: this node leads the quorum, and these brokers, which do not vote, keep up with the metadata.
+/// They show nothing that is amiss: this node leads the quorum, and these brokers, which do not vote, keep up
+/// with the metadata.
 pub(super) fn healthy(stage: &Stage<'_>, cluster: &Cluster<'_>, leader: usize, brokers: &[usize]) -> Verdict {
     let server = format!("--bootstrap-server {}", cluster.bootstrap());
     for filter in FILTERS {

@@ -8,7 +8,8 @@ use crate::check::{Fault, Verdict, expect, expect_all, expect_none};
 use crate::nodes::Software;
 use crate::stage::Stage;
 
-/// The bytes of a log, its segments one after another; what a rolled segment's name says is in its batches too.
+/// The bytes of a log, its segments one after another; what a rolled segment's name says is in its batches
+/// too.
 pub(super) fn log(folder: &Path) -> Verdict<Vec<u8>> {
     let mut segments: Vec<_> = fs::read_dir(folder)?.collect::<Result<_, _>>()?;
     segments.retain(|file| file.file_name().to_string_lossy().ends_with(".log"));
@@ -34,7 +35,8 @@ pub(super) fn expect_equal_replicas(partition: &str, folders: &[&Path]) -> Verdi
     Ok(first.len())
 }
 
-/// Passes if one log begins with all of the other: a metadata log's last batches may not have come everywhere yet.
+/// Passes if one log begins with all of the other: a metadata log's last batches may not have come everywhere
+/// yet.
 pub(super) fn expect_common_front(what: &str, one: &[u8], other: &[u8]) -> Verdict<usize> {
     let common = one.iter().zip(other).take_while(|(a, b)| a == b).count();
     if common < one.len().min(other.len()) || common == 0 {

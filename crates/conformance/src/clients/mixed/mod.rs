@@ -1,4 +1,5 @@
-//! Clusters of Klamm's and Apache Kafka's nodes: whoever leads, the others follow, and Kafka's tools find nothing to complain about.
+//! Clusters of Klamm's and Apache Kafka's nodes: whoever leads, the others follow, and Kafka's tools find
+//! nothing to complain about.
 
 use std::thread;
 use std::time::{Duration, Instant};

@@ -1,5 +1,5 @@
-//! Numbered records all the while: whatever is done to the brokers meanwhile, every acknowledged record is found at its offset
-//! afterwards, in order, and with an idempotent producer none is there twice.
+//! Numbered records all the while: whatever is done to the brokers meanwhile, every acknowledged record is
+//! found at its offset afterwards, in order, and with an idempotent producer none is there twice.
 
 use std::fs;
 use std::path::PathBuf;

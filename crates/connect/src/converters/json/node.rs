@@ -1,4 +1,5 @@
-//! JSON that is parsed one level at a time. Numbers keep their digits, and a known schema is never taken apart.
+//! JSON that is parsed one level at a time. Numbers keep their digits, and a known schema is never taken
+//! apart.
 
 use std::borrow::Cow;
 use std::fmt;

@@ -1,4 +1,5 @@
-//! The differences from Kafka Connect that the replay accepts. Each rule changes what is expected, and says why.
+//! The differences from Kafka Connect that the replay accepts. Each rule changes what is expected, and says
+//! why.
 
 use regex::Regex;
 use serde_json::{Value, json};
@@ -25,7 +26,8 @@ pub(super) fn of_text(recorded: &str) -> String {
             return format!("{start}<any>");
         }
     }
-    // The connectors on offer are listed by name. Kafka adds the exception's class from the second request on.
+    // The connectors on offer are listed by name. Kafka adds the exception's class from the second request
+    // on.
     if let Some((start, _)) = recorded.split_once("PluginDesc{") {
         return start.replace("org.apache.kafka.connect.errors.ConnectException: ", "") + "<any>";
     }
@@ -93,8 +95,8 @@ impl Scenario {
         }
     }
 
-    /// Whether a topic may hold more than was recorded: with a small `batch.size`, Kafka's file source holds lines back
-    /// until the file grows.
+    /// Whether a topic may hold more than was recorded: with a small `batch.size`, Kafka's file source holds
+    /// lines back until the file grows.
     pub(super) fn is_held_back(&self, topic: &str) -> bool {
         let mut bodies = self.steps.iter().flat_map(|step| text(&step["request"]["body"]).parse::<Value>());
         bodies.any(|settings| settings["topic"] == topic && settings["batch.size"] == "1")

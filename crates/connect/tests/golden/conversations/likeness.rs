@@ -5,7 +5,8 @@ use serde_json::Value;
 /// Marks that stand for any text.
 const WILDCARDS: [&str; 8] = ["<commit>", "<uuid>", "<doc>", "<hash>", "<key>", "<ms>", "<gen>", "<any>"];
 
-/// Fails with the first difference. Only `configs` and `headers` are ordered; other lists come from Java's hash maps.
+/// Fails with the first difference. Only `configs` and `headers` are ordered; other lists come from Java's
+/// hash maps.
 pub(super) fn alike(recorded: &Value, actual: &Value) -> Result<(), String> {
     match (recorded, actual) {
         (Value::String(mark), Value::Number(_)) if WILDCARDS.contains(&&**mark) => Ok(()),

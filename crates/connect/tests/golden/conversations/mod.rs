@@ -1,6 +1,7 @@
 //! Replays the recorded conversations with Kafka Connect, each against a broker and workers of its own.
 //!
-//! `GOLDEN_ONLY` selects scenarios by name, separated by commas. [`differences`] lists where Klamm differs on purpose.
+//! `GOLDEN_ONLY` selects scenarios by name, separated by commas. [`differences`] lists where Klamm differs on
+//! purpose.
 
 mod differences;
 mod flaky;

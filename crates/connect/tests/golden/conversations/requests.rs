@@ -48,7 +48,8 @@ impl Scenario {
         }
     }
 
-    /// Checks that every running connector has tasks for its settings. The recording gave the workers time for that.
+    /// Checks that every running connector has tasks for its settings. The recording gave the workers time
+    /// for that.
     async fn check_settled(&self) -> Result<(), String> {
         let get = async |path: &str| {
             exchange(&self.marks["<worker>"], &json!({ "method": "GET", "path": path })).await["body"].take()

@@ -62,7 +62,8 @@ impl Scenario {
         Ok(())
     }
 
-    /// The file has to begin like Kafka's, and a worker on Kafka's file has to show the same offsets as this one.
+    /// The file has to begin like Kafka's, and a worker on Kafka's file has to show the same offsets as this
+    /// one.
     async fn offsets_file(&mut self, recorded: &str) -> Result<(), String> {
         const HEAD_BYTES: usize = 77;
         let path = self.broker.path("sa.offsets");

@@ -51,7 +51,8 @@ pub(crate) struct Dev {
     #[arg(short, long, value_name = "NAME=VALUE")]
     set: Vec<String>,
 
-    /// Fix the voters in the nodes' files (controller.quorum.voters) instead of keeping them in the metadata log
+    /// Fix the voters in the nodes' files (controller.quorum.voters) instead of keeping them in the metadata
+    /// log
     #[arg(long)]
     static_voters: bool,
 }

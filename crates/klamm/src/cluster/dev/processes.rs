@@ -1,4 +1,4 @@
-//! The nodes' processes: what they write, when they end, and how they are stopped.
+//! The nodes' processes: their output, their exit, and how they are stopped.
 
 use std::io::{BufRead, BufReader, Read};
 use std::os::unix::process::CommandExt;
@@ -124,7 +124,8 @@ fn start(node: &Node, options: &[String], sender: &Sender<Event>) -> Result<Proc
     let binary = std::env::current_exe().context(|| "cannot find this binary".to_owned())?;
     let mut command = Command::new(binary);
     command.arg("start").arg("--stop-with-stdin").arg("--config").arg(&node.file).args(options);
-    // The other end stays with the child's handle here: when this process ends, however it does, so do the nodes.
+    // The other end stays with the child's handle here: when this process ends, however it does, so do the
+    // nodes.
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     // Ctrl-C is for this process, which then stops the nodes.
     command.process_group(0);

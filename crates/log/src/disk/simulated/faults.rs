@@ -1,4 +1,4 @@
-//! What goes wrong on a simulated disk, and the random numbers that decide it.
+//! The faults of a simulated disk, and the random numbers that decide them.
 
 use std::io;
 use std::ops::Range;

@@ -1,15 +1,18 @@
 //! A disk in memory whose failures follow from a seed.
 //!
 //! What it does to a careless program:
-//! - a power loss forgets each unsynced block and each unsynced name with even odds, and cuts a write in two at a block's edge;
-//! - [`SimulatedDisk::crash_after`] stops the machine in the middle of an operation: that one is done in part, all
-//!   later ones fail until [`SimulatedDisk::restart`], and handles from before stay dead;
-//! - only so many files may be open, beyond which operations that need a descriptor fail with "too many open files";
+//! - a power loss forgets each unsynced block and each unsynced name with even odds, and cuts a write in two
+//!   at a block's edge;
+//! - [`SimulatedDisk::crash_after`] stops the machine in the middle of an operation: that one is done in
+//!   part, all later ones fail until [`SimulatedDisk::restart`], and handles from before stay dead;
+//! - only so many files may be open, beyond which operations that need a descriptor fail with "too many open
+//!   files";
 //! - the volume has a size, beyond which writes come out short and then fail with "no space left";
 //! - operations fail on request ([`Fault`]), and bytes can be made unreadable or changed in place.
 //!
-//! Time is only counted ([`SimulatedDisk::take_elapsed_us`]), never spent: the simulation adds it to its clock.
-//! The same seed and the same calls give the same bytes. Nothing blocks, so one thread can run a whole broker on it.
+//! Time is only counted ([`SimulatedDisk::take_elapsed_us`]), never spent: the simulation adds it to its
+//! clock. The same seed and the same calls give the same bytes. Nothing blocks, so one thread can run a whole
+//! broker on it.
 
 mod faults;
 mod nodes;
@@ -106,7 +109,8 @@ impl SimulatedDisk {
         Self::new(Options { seed, ..Options::default() })
     }
 
-    /// Lets `operations` more operations succeed; the one behind them is done in part and takes the machine down.
+    /// Lets `operations` more operations succeed; the one behind them is done in part and takes the machine
+    /// down.
     pub fn crash_after(&self, operations: u64) {
         self.0.lock().operations_until_crash = Some(operations);
     }

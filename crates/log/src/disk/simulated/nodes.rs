@@ -1,7 +1,8 @@
 //! Files and folders in memory, each with what the program sees and what a power loss would leave.
 //!
-//! A folder's unsynced changes survive as a prefix, in order, as on a journaling file system; a rename within a folder
-//! is one change. A file's unsynced blocks survive each on its own, its length somewhere between the synced and the new.
+//! A folder's unsynced changes survive as a prefix, in order, as on a journaling file system; a rename within
+//! a folder is one change. A file's unsynced blocks survive each on its own, its length somewhere between the
+//! synced and the new.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

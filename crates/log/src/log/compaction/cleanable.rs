@@ -1,4 +1,4 @@
-//! What of a log may be compacted, and whether that is due.
+//! The cleanable range of a log, and whether compaction is due.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

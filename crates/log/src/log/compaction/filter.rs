@@ -44,7 +44,8 @@ struct Survey {
 }
 
 impl Retention<'_> {
-    /// What is left of a batch. It is obsolete when its transaction was aborted; a marker, when nothing of its transaction is left.
+    /// What is left of a batch. It is obsolete when its transaction was aborted; a marker, when nothing of
+    /// its transaction is left.
     pub(super) fn filter(&self, batch: &AnyBatch<'_>, is_obsolete: bool) -> Result<Filtered, RecordError> {
         match batch {
             AnyBatch::V2(batch) => self.filter_batch(batch, is_obsolete),
@@ -104,8 +105,8 @@ impl Retention<'_> {
         Ok(rewritten(builder))
     }
 
-    /// Whether a record stays; of tombstones none when the time of their batch is over. A record without a key has no place in a compacted
-    /// log.
+    /// Whether a record stays; of tombstones none when the time of their batch is over. A record without a
+    /// key has no place in a compacted log.
     fn stays(&self, record: &Record<'_>, is_past: bool) -> bool {
         if record.offset >= self.map.end_offset() {
             return true;
@@ -115,7 +116,8 @@ impl Retention<'_> {
         is_newest && (record.value.is_some() || !is_past)
     }
 
-    /// Whether the batch holds the last that a producer wrote: its sequence number, or after a marker only its epoch.
+    /// Whether the batch holds the last that a producer wrote: its sequence number, or after a marker only
+    /// its epoch.
     fn is_last_of_producer(&self, header: &BatchHeader) -> bool {
         if !header.has_producer_id() {
             return false;

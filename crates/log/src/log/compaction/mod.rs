@@ -1,16 +1,20 @@
 //! Compaction: of the records with the same key only the newest stays.
 //!
-//! A round reads the records behind the place where the last round ended and notes the newest offset of each key; then it writes the
-//! segments before the end of what it read anew, several small ones into one, without the records that have a newer one of their key. Readers
-//! and writers go on meanwhile: the new segments take the place of the old ones when they are whole and on the device, and the old ones' files
-//! stay a while for those who still read them.
+//! A round reads the records behind the place where the last round ended and notes the newest offset of each
+//! key; then it writes the segments before the end of what it read anew, several small ones into one, without
+//! the records that have a newer one of their key. Readers and writers go on meanwhile: the new segments take
+//! the place of the old ones when they are whole and on the device, and the old ones' files stay a while for
+//! those who still read them.
 //!
 //! Invariants:
-//! - The last segment, records that are not decided and records within `min.compaction.lag.ms` stay as they are.
+//! - The last segment, records that are not decided and records within `min.compaction.lag.ms` stay as they
+//!   are.
 //! - Offsets do not change, and a consumer that reads from the beginning sees the newest record of every key.
-//! - A tombstone stays for `delete.retention.ms` after the round that first met it with nothing older of its key before it (KIP-534), so that
-//!   whoever reads on meanwhile sees it; a transaction's marker likewise after its last record is gone.
-//! - What producers need to go on is kept: the last batch of each that is remembered stays, without records if need be.
+//! - A tombstone stays for `delete.retention.ms` after the round that first met it with nothing older of its
+//!   key before it (KIP-534), so that whoever reads on meanwhile sees it; a transaction's marker likewise
+//!   after its last record is gone.
+//! - What producers need to go on is kept: the last batch of each that is remembered stays, without records
+//!   if need be.
 //! - A stop at any moment leaves either the old segments or the new ones.
 
 mod cleanable;
@@ -49,7 +53,8 @@ pub struct Compacted {
     pub bytes_after: u64,
 }
 
-/// Why a round of compaction did not come to its end. The log is as before, or a part of it is compacted already.
+/// Why a round of compaction did not come to its end. The log is as before, or a part of it is compacted
+/// already.
 #[derive(Debug, Error)]
 pub enum CompactionError {
     /// The segments changed meanwhile, or the log is closed: a later round goes on.
@@ -82,7 +87,8 @@ impl Log {
         self.compacted_to.load(Ordering::Acquire)
     }
 
-    /// Tells the log up to where it was compacted before it was opened. What is missing below that was taken by compaction.
+    /// Tells the log up to where it was compacted before it was opened. What is missing below that was taken
+    /// by compaction.
     pub(crate) fn set_compacted_to(&self, offset: i64) {
         self.compacted_to.store(offset.min(self.log_end_offset()), Ordering::Release);
         if self.gap.load(Ordering::Acquire) < offset {
@@ -95,15 +101,15 @@ impl Log {
         self.is_uncleanable.load(Ordering::Relaxed)
     }
 
-    /// Ends the round of compaction that is under way, if there is one, and makes those begin anew that were to begin. What is compacted so
-    /// far stays so.
+    /// Ends the round of compaction that is under way, if there is one, and makes those begin anew that were
+    /// to begin. What is compacted so far stays so.
     pub(crate) fn interrupt_compaction(&self) {
         let _state = self.lock();
         self.cuts.fetch_add(1, Ordering::AcqRel);
     }
 
-    /// Compacts what `cleanable` says, with at most `map_bytes` of memory for keys; what does not fit is left to the next round.
-    /// One round at a time.
+    /// Compacts what `cleanable` says, with at most `map_bytes` of memory for keys; what does not fit is left
+    /// to the next round. One round at a time.
     ///
     /// # Errors
     /// [`CompactionError`]; after a damaged batch or record the log [is uncleanable](Self::is_uncleanable).
@@ -164,7 +170,8 @@ impl Log {
         Ok(compacted)
     }
 
-    /// The newest offset of each key between the first dirty offset and the first one that may not be compacted.
+    /// The newest offset of each key between the first dirty offset and the first one that may not be
+    /// compacted.
     fn newest_offsets(&self, cleanable: &Cleanable, map_bytes: u64) -> Result<OffsetMap, CompactionError> {
         let (start, end) = (cleanable.first_dirty_offset, cleanable.first_uncleanable_offset);
         let mut map = OffsetMap::new(map_bytes, end.saturating_sub(start).max(0) as u64);
@@ -214,7 +221,8 @@ impl Log {
     }
 }
 
-/// Calls `visit` with each batch from the one that holds `offset` on, until it says true; returns whether it did.
+/// Calls `visit` with each batch from the one that holds `offset` on, until it says true; returns whether it
+/// did.
 fn for_each_batch(
     segment: &Segment,
     offset: i64,

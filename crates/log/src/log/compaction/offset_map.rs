@@ -1,13 +1,15 @@
 //! The newest offset of each key, in bounded memory.
 //!
-//! Keys are kept as two hashes of 64 bits, each with a secret of its own, so that nobody can make keys that meet. With its offset a key
-//! takes 24 bytes, as in Kafka, so that `log.cleaner.dedupe.buffer.size` holds as many.
+//! Keys are kept as two hashes of 64 bits, each with a secret of its own, so that a producer cannot craft
+//! colliding keys. With its offset a key takes 24 bytes, as in Kafka, so that
+//! `log.cleaner.dedupe.buffer.size` holds as many.
 
 use std::hash::{BuildHasher, RandomState};
 
 /// Two hashes and an offset.
 const SLOT_BYTES: u64 = 24;
-/// Tenths of the slots that are filled at most, as with Kafka's `log.cleaner.io.buffer.load.factor`. A search ends at a free slot.
+/// Tenths of the slots that are filled at most, as with Kafka's `log.cleaner.io.buffer.load.factor`. A search
+/// ends at a free slot.
 const FILLED_TENTHS: u64 = 9;
 /// Keys that fit at least, whatever the memory.
 const KEYS_MIN: u64 = 1024;
@@ -15,7 +17,8 @@ const KEYS_MIN: u64 = 1024;
 /// Newest offsets by key.
 pub(super) struct OffsetMap {
     secrets: [RandomState; 2],
-    /// The hashes and the offset + 1, by the first hash, or behind others that had the place before; 0 for a free one.
+    /// The hashes and the offset + 1, by the first hash, or behind others that had the place before; 0 for a
+    /// free one.
     slots: Vec<[u64; 3]>,
     len: u64,
     keys_max: u64,
@@ -36,7 +39,8 @@ impl OffsetMap {
         }
     }
 
-    /// Notes that the newest record so far of `key` is at `offset`. False when there is no room for another key.
+    /// Notes that the newest record so far of `key` is at `offset`. False when there is no room for another
+    /// key.
     pub(super) fn put(&mut self, key: &[u8], offset: i64) -> bool {
         let hashes = self.hash(key);
         let at = self.find(hashes);

@@ -13,8 +13,9 @@ use crate::segment::Segment;
 impl Log {
     /// Replaces `group` by `cleaned`, whose content is on the device.
     ///
-    /// From the moment at which its files are called `.swap`, a start finishes what a stop interrupts; folders lose changes of names only from
-    /// the newest on, so the old files are never gone without the new ones being there.
+    /// From the moment at which its files are called `.swap`, a start finishes what a stop interrupts;
+    /// folders lose changes of names only from the newest on, so the old files are never gone without the new
+    /// ones being there.
     pub(super) fn replace(
         &self,
         group: &[Arc<Segment>],

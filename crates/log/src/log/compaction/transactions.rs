@@ -1,4 +1,5 @@
-//! Transactions as compaction meets them: which batches were aborted, and when a marker has outlived its transaction.
+//! Transactions as compaction meets them: which batches were aborted, and when a marker has outlived its
+//! transaction.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,6 +1,8 @@
-//! LZ4 blocks that take longer and become smaller: for every position the longest of many earlier places is looked for.
+//! LZ4 blocks that take longer and become smaller: for every position the longest of many earlier places is
+//! looked for.
 //!
-//! A block is a row of sequences: literals, then a match, which repeats bytes from up to 65,535 before. The last sequence has literals only.
+//! A block is a row of sequences: literals, then a match, which repeats bytes from up to 65,535 before. The
+//! last sequence has literals only.
 
 const MATCH_BYTES_MIN: usize = 4;
 /// A block ends with so many literals.
@@ -113,7 +115,8 @@ fn write_sequence(literals: &[u8], repeat: Option<(usize, usize)>, out: &mut Vec
     }
 }
 
-/// What of a length did not fit into its half of the token, in bytes of which each 255 says that another follows.
+/// What of a length did not fit into its half of the token, in bytes of which each 255 says that another
+/// follows.
 fn write_rest(length: usize, out: &mut Vec<u8>) {
     let Some(mut rest) = length.checked_sub(15) else { return };
     while rest >= 255 {

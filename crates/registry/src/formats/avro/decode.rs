@@ -1,4 +1,5 @@
-//! From Avro's binary encoding to JSON. A union gives the value of its branch, and a logical type that of its underlying type.
+//! From Avro's binary encoding to JSON. A union gives the value of its branch, and a logical type that of its
+//! underlying type.
 
 use serde_json::Value;
 

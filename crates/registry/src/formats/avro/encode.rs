@@ -1,6 +1,7 @@
 //! From JSON to Avro's binary encoding.
 //!
-//! A union takes the first branch that fits, or the one that the value names as in Avro's JSON encoding: `{"string": "a"}`.
+//! A union takes the first branch that fits, or the one that the value names as in Avro's JSON encoding:
+//! `{"string": "a"}`.
 
 use serde_json::{Map, Value};
 
@@ -137,7 +138,8 @@ fn fraction(value: &Value) -> Option<f64> {
     }
 }
 
-/// Bytes are a string of the characters 0 to 255, as in Avro's JSON, or a list of numbers, as serde gives them.
+/// Bytes are a string of the characters 0 to 255, as in Avro's JSON, or a list of numbers, as serde gives
+/// them.
 fn bytes(value: &Value) -> Option<Vec<u8>> {
     match value {
         Value::String(text) => text.chars().map(|c| u8::try_from(c).ok()).collect(),

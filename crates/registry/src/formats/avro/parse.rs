@@ -1,4 +1,5 @@
-//! Reads an Avro schema as Avro 1.12 for Java does: comments are skipped, and a name may be used before its definition.
+//! Reads an Avro schema as Avro 1.12 for Java does: comments are skipped, and a name may be used before its
+//! definition.
 
 use std::collections::{HashMap, HashSet};
 

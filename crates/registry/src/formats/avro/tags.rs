@@ -6,7 +6,8 @@ use super::{Avro, Kind, Notes};
 const ATTRIBUTE: &str = "confluent:tags";
 
 impl Avro {
-    /// Shows each record and field to `edit` with its path, its entity type and its tags, and keeps the changes.
+    /// Shows each record and field to `edit` with its path, its entity type and its tags, and keeps the
+    /// changes.
     pub(crate) fn edit_tags(&mut self, edit: &mut dyn FnMut(&str, &str, &mut Vec<String>)) {
         let mut visit = |path: &str, entity: &str, notes: &mut Notes| {
             let mut tags = notes.properties.get(ATTRIBUTE).and_then(texts).unwrap_or_default();

@@ -1,4 +1,5 @@
-//! Resolves `$ref` within a schema and its registered references. An address is only ever a name: nothing is fetched.
+//! Resolves `$ref` within a schema and its registered references. An address is only ever a name: nothing is
+//! fetched.
 
 use std::collections::HashMap;
 use std::ptr;

@@ -1,7 +1,8 @@
 //! Decides by Confluent's rules whether a reader's JSON Schema accepts all that a writer's accepts.
 //!
-//! A pair of nodes is assumed to be compatible while it is compared, which ends recursion. The assumption stays if it holds, so a
-//! definition that is used many times is compared once. If it fails, all that was assumed since is dropped with it.
+//! A pair of nodes is assumed to be compatible while it is compared, which ends recursion. The assumption
+//! stays if it holds, so a definition that is used many times is compared once. If it fails, all that was
+//! assumed since is dropped with it.
 
 use std::collections::HashSet;
 use std::mem::{discriminant, swap};
@@ -217,7 +218,8 @@ impl Comparison<'_> {
         }
     }
 
-    /// A property or item that only the reader lists must accept all that the writer's content model allowed there.
+    /// A property or item that only the reader lists must accept all that the writer's content model allowed
+    /// there.
     fn added(&mut self, read: Id, model: Others, what: &str, path: &str) {
         let change = match model {
             Others::Open if !matches!(self.reader.nodes[read].shape, Shape::Anything) => "TO_OPEN",
@@ -294,7 +296,8 @@ impl Comparison<'_> {
         }
     }
 
-    /// Gives a written branch a free reader, or one whose partner can move on: an augmenting path of a bipartite matching.
+    /// Gives a written branch a free reader, or one whose partner can move on: an augmenting path of a
+    /// bipartite matching.
     fn find_partner(
         &mut self,
         written: Id,

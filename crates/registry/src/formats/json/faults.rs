@@ -13,7 +13,8 @@ pub(super) const LENIENTLY_ALLOWED: [&str; 7] = [
     "REQUIRED_PROPERTY_WITH_DEFAULT_ADDED_TO_OPEN_CONTENT_MODEL",
 ];
 
-/// Returns the message for a fault. The end of its name decides the sentence; the unmatched quote is Confluent's.
+/// Returns the message for a fault. The end of its name decides the sentence; the unmatched quote is
+/// Confluent's.
 pub(super) fn message(name: &str, path: &str, Check { reader, writer, .. }: Check) -> String {
     let at = format!("at path '#{}'", if path.is_empty() { "/" } else { path });
     let (ours, theirs) = (format!("the {reader} schema"), format!("the {writer} schema"));

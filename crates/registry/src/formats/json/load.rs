@@ -10,7 +10,8 @@ use super::addresses::Addresses;
 use super::{Array, Combinator, Graph, Id, Node, Object, Others, Pattern, Shape};
 use crate::formats::Import;
 
-/// Each type with its numeric keywords and its other ones. A keyword applies even if `type` does not name its type.
+/// Each type with its numeric keywords and its other ones. A keyword applies even if `type` does not name its
+/// type.
 const KEYWORDS: [(&str, &[&str], &[&str]); 4] = [
     (
         "array",

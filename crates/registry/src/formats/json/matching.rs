@@ -1,6 +1,7 @@
 //! Checks a value against a JSON Schema before it is serialized.
 //!
-//! `format`, `unevaluatedProperties`, `unevaluatedItems`, `$dynamicRef` and patterns that need backtracking are not checked.
+//! `format`, `unevaluatedProperties`, `unevaluatedItems`, `$dynamicRef` and patterns that need backtracking
+//! are not checked.
 
 use std::collections::HashSet;
 

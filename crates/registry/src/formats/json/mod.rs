@@ -1,7 +1,7 @@
 //! JSON Schemas as a graph of shapes.
 //!
-//! Each node checks one thing. A schema with keywords of several kinds, such as `type` and `enum`, is an `allOf` of such nodes:
-//! the compatibility rules of Confluent's registry are defined on this form.
+//! Each node checks one thing. A schema with keywords of several kinds, such as `type` and `enum`, is an
+//! `allOf` of such nodes: the compatibility rules of Confluent's registry are defined on this form.
 
 mod addresses;
 mod compatibility;

@@ -1,4 +1,5 @@
-//! Decides by Confluent's rules whether one `.proto` file reads the messages of another. Messages pair by name, fields by number.
+//! Decides by Confluent's rules whether one `.proto` file reads the messages of another. Messages pair by
+//! name, fields by number.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 

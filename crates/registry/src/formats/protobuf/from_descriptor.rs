@@ -1,4 +1,5 @@
-//! From a file descriptor, which the clients for Python and .NET register, to a syntax tree. The descriptor is read in its JSON form.
+//! From a file descriptor, which the clients for Python and .NET register, to a syntax tree. The descriptor
+//! is read in its JSON form.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use prost_reflect::{DynamicMessage, SerializeOptions};

@@ -1,7 +1,7 @@
 //! Protobuf schemas as a syntax tree.
 //!
-//! The registry takes any file that parses and whose types resolve, also one that `protoc` would refuse. Values are encoded and
-//! decoded by `prost-reflect`, which checks the rest.
+//! The registry takes any file that parses and whose types resolve, also one that `protoc` would refuse.
+//! Values are encoded and decoded by `prost-reflect`, which checks the rest.
 
 mod compatibility;
 mod from_descriptor;
@@ -21,7 +21,8 @@ use crate::formats::Import;
 /// The highest field number, written `max` in ranges.
 const NUMBER_MAX: i32 = (1 << 29) - 1;
 
-/// The scalar types, grouped by their encoding. A field may change its type within a group; enums belong to the first.
+/// The scalar types, grouped by their encoding. A field may change its type within a group; enums belong to
+/// the first.
 const SCALARS: [&[&str]; 7] = [
     &["int32", "int64", "uint32", "uint64", "bool"],
     &["sint32", "sint64"],
@@ -47,7 +48,8 @@ struct File {
     top: Block,
 }
 
-/// Anything in braces: a message, enum, oneof, group, extend or service. Each uses the lists that its grammar allows.
+/// Anything in braces: a message, enum, oneof, group, extend or service. Each uses the lists that its grammar
+/// allows.
 #[derive(Clone, Default)]
 struct Block {
     name: String,

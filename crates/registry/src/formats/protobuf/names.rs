@@ -1,4 +1,5 @@
-//! Finds the declaration that a name means, from the innermost scope outwards. Full names and scopes begin with a dot.
+//! Finds the declaration that a name means, from the innermost scope outwards. Full names and scopes begin
+//! with a dot.
 
 use std::collections::HashMap;
 

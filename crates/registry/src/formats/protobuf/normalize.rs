@@ -1,5 +1,5 @@
-//! Rewrites a file so that spellings of the same schema become equal: full names, and one order. Messages keep their order, since
-//! records name them by index.
+//! Rewrites a file so that spellings of the same schema become equal: full names, and one order. Messages
+//! keep their order, since records name them by index.
 
 use std::mem::take;
 

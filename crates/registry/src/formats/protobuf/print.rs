@@ -1,4 +1,5 @@
-//! Prints a `.proto` file in the layout of Confluent's registry: declarations grouped by kind, a blank line between the groups.
+//! Prints a `.proto` file in the layout of Confluent's registry: declarations grouped by kind, a blank line
+//! between the groups.
 
 use std::fmt::{self, Display, Formatter};
 

@@ -1,4 +1,5 @@
-//! From a syntax tree to a file descriptor, built in its JSON form. Of custom options only Confluent's are kept.
+//! From a syntax tree to a file descriptor, built in its JSON form. Of custom options only Confluent's are
+//! kept.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use prost_reflect::prost::Message;

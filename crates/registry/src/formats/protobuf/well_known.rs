@@ -1,4 +1,5 @@
-//! The files that a schema may import without a reference: `google/protobuf/*`, `google/type/*` and `confluent/*`.
+//! The files that a schema may import without a reference: `google/protobuf/*`, `google/type/*` and
+//! `confluent/*`.
 
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
