@@ -2,7 +2,7 @@
 //!
 //! ```sh
 //! klamm start --set klamm.registry.listener=127.0.0.1:8081 &
-//! cargo run -p klamm-registry --example orders -- 127.0.0.1:9092 http://127.0.0.1:8081
+//! cargo run -p klamm-registry --example typed_orders -- 127.0.0.1:9092 http://127.0.0.1:8081
 //! ```
 
 use std::io::Write;
