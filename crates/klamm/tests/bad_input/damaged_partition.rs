@@ -92,7 +92,7 @@ const TABLE: [(&str, Damage, Intact, &[&str]); 13] = [
         "recovery-point-offset-checkpoint is garbage",
         |data| overwrite(&data.join("recovery-point-offset-checkpoint")),
         Intact::All,
-        &["recovery-point-offset-checkpoint", "not used"],
+        &["recovery-point-offset-checkpoint", "ignoring an unreadable"],
     ),
     (
         "recovery-point-offset-checkpoint is garbage, after a crash",
@@ -101,7 +101,7 @@ const TABLE: [(&str, Damage, Intact, &[&str]); 13] = [
             unclean(data);
         },
         Intact::All,
-        &["recovery-point-offset-checkpoint", "not used"],
+        &["recovery-point-offset-checkpoint", "ignoring an unreadable"],
     ),
     (
         "the producer snapshot is garbage",
