@@ -2,11 +2,14 @@
 //!
 //! Nodes are down meanwhile, and come back with the folder of an earlier topic of that name. Nothing of one
 //! topic may show in the next, and nothing that was acknowledged may be missing.
+//!
+//! A broker that has not yet seen the deletion still serves the earlier topic, as in Kafka. So a write or a read
+//! counts only if the client knows the topic by its new id.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use klamm_client::{Event, NewTopic, ProducerRecord, StartAt, TopicPartition};
+use klamm_client::{Event, NewTopic, ProducerRecord, StartAt, TopicPartition, Uuid};
 
 use super::admin::Admin;
 use super::{Workload, producers, readers};
@@ -38,14 +41,12 @@ pub(super) async fn run(workload: Workload) {
 async fn live(workload: &Workload, admin: &Admin, topic: &str, life: u32) -> bool {
     let new = NewTopic { partitions: Some(1), ..NewTopic::new(topic) };
     let created = admin.client().create_topics(&[new], false).await;
-    let is_made = created.is_ok_and(|outcomes| outcomes.into_iter().all(|(_, outcome)| outcome.is_ok()));
-    workload.trace.note(format_args!("{topic} is made for the time {life}: {is_made}"));
-    if !is_made {
-        return false;
-    }
-    let acknowledged = write(workload, topic, life).await;
+    let id = created.ok().and_then(|outcomes| outcomes.into_iter().next()?.1.ok()).map(|created| created.id);
+    workload.trace.note(format_args!("{topic} is made for the time {life}: {}", id.is_some()));
+    let Some(id) = id else { return false };
+    let acknowledged = write(workload, topic, id, life).await;
     workload.pause(3000).await;
-    if let Ok(Some(read)) = tokio::time::timeout(READ_TIME_MAX, read(workload, topic)).await {
+    if let Ok(Some(read)) = tokio::time::timeout(READ_TIME_MAX, read(workload, topic, id)).await {
         check(workload, topic, life, &acknowledged, &read);
     }
     let deleted = admin.client().delete_topics([topic]).await;
@@ -53,17 +54,19 @@ async fn live(workload: &Workload, admin: &Admin, topic: &str, life: u32) -> boo
 }
 
 /// Writes some records; those that were acknowledged.
-async fn write(workload: &Workload, topic: &str, life: u32) -> BTreeSet<String> {
+async fn write(workload: &Workload, topic: &str, id: Uuid, life: u32) -> BTreeSet<String> {
     let name = workload.name("remaker");
     let settings = [("acks", "all"), ("enable.idempotence", "false"), ("linger.ms", "0")];
     let mut acknowledged = BTreeSet::new();
     let Some(producer) = producers::open(workload, &name, settings) else { return acknowledged };
+    let is_current = || async { producer.topic(topic).await.is_ok_and(|known| known.id == id) };
     for number in 0..workload.dice.within(1..6) {
         let value = format!("{life}-{number}");
         let timestamp_ms = START_MS + workload.trace.now_ms() as i64;
         let record = ProducerRecord::new(topic).partition(0).value(&value).timestamp_ms(timestamp_ms);
+        let was_current = is_current().await;
         let Ok(delivery) = producer.send(record).await else { break };
-        if delivery.await.is_ok() {
+        if delivery.await.is_ok() && was_current && is_current().await {
             acknowledged.insert(value);
         }
     }
@@ -72,9 +75,10 @@ async fn write(workload: &Workload, topic: &str, life: u32) -> BTreeSet<String> 
 }
 
 /// All records, from the beginning to the end.
-async fn read(workload: &Workload, topic: &str) -> Option<BTreeSet<String>> {
+async fn read(workload: &Workload, topic: &str, id: Uuid) -> Option<BTreeSet<String>> {
     let name = workload.name("remade-reader");
     let mut consumer = readers::open(workload, &name)?;
+    consumer.topic(topic).await.ok().filter(|known| known.id == id)?;
     consumer.assign([(TopicPartition::new(topic, 0), StartAt::Earliest)]).ok()?;
     let mut values = BTreeSet::new();
     loop {
