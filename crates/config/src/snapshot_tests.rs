@@ -11,7 +11,9 @@ use crate::table;
 use crate::topic_config::TopicConfig;
 
 /// Settings that the start reads before there are any fields.
-const READ_BY_THE_START: &[&str] = &["config.providers"];
+const READ_BY_THE_START: &[&str] = &["config.providers", "klamm.registry.listener"];
+/// Topic settings that are read from the metadata, because the topic may have no replica on this broker.
+const READ_FROM_METADATA: &[&str] = &["errors.deadletterqueue.group.enable"];
 
 /// Broker settings that have a field, those that a field falls back to, and those that topics inherit.
 fn read_by_brokers() -> BTreeSet<&'static str> {
@@ -42,7 +44,8 @@ fn a_broker_setting_is_done_when_code_can_read_it() {
 #[test]
 fn a_topic_setting_that_is_done_has_a_field() {
     for setting in table::all(Scope::Topic).filter(|setting| setting.status == Status::Done) {
-        assert!(TopicConfig::NAMES.contains(&setting.name), "{}", setting.name);
+        let name = setting.name;
+        assert!(TopicConfig::NAMES.contains(&name) || READ_FROM_METADATA.contains(&name), "{name}");
     }
 }
 

@@ -1,6 +1,6 @@
 //! A schema registry with Confluent's REST API, and serdes that use it.
 //!
-//! Applications use [`Client`], [`Serializer`] and [`Deserializer`]; `examples/orders.rs` shows them.
+//! Applications use [`Client`], [`Serializer`] and [`Deserializer`]; see `examples/typed_orders.rs`.
 //! [`Server`] runs a registry node. [`Registry`] is the machine inside it: requests in, responses and records
 //! out, without any I/O.
 //!
