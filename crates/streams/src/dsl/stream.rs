@@ -10,7 +10,7 @@ use super::settings::Produced;
 use crate::serde::{HasSerde, SharedSerde};
 use crate::task::{Context, Flow, SinkTopic, stateless};
 
-/// A stream of records. See the module [`dsl`](crate::dsl) for the two forms of each operator.
+/// A stream of records. The `try_` form of an operator sees null keys and values, and can fail.
 pub struct KStream<K, V> {
     pub(crate) place: Place,
     /// Serdes that are known from operators above; others are the types' own.
