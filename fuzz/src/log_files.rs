@@ -70,7 +70,7 @@ fn meta_properties(content: &[u8]) {
 fn partition_metadata(content: &[u8]) {
     let disk = disk_with("partition.metadata", content);
     let Ok(Some(metadata)) = PartitionMetadata::read(&disk, Path::new("/")) else { return };
-    metadata.write(&disk, Path::new("/")).expect("what was read can be written");
+    metadata.write(&disk, Path::new("/"), false).expect("what was read can be written");
     let again = PartitionMetadata::read(&disk, Path::new("/")).expect("what was written can be read");
     assert_eq!(again, Some(metadata));
 }
