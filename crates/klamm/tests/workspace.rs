@@ -28,8 +28,9 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ("connectors", &["connect", "client", "net"]),
     ("registry", &["client", "net"]),
     ("embedded", &["broker", "client", "log", "net"]),
-    ("console", &["client"]),
-    ("mirror", &["connect", "client"]),
+    ("remote", &["log", "net"]),
+    ("console", &["registry", "client", "net"]),
+    ("mirror", &["connect", "client", "net"]),
     (
         "klamm",
         &[
@@ -41,6 +42,7 @@ const PROGRAMS: &[(&str, &[&str])] = &[
             "mirror",
             "registry",
             "console",
+            "remote",
             "security",
             "log",
             "net",
@@ -127,11 +129,11 @@ fn member(package: &Value) -> Member {
     let text = |value: &Value| value.as_str().unwrap().to_owned();
     let own = |name: String| name.strip_prefix("klamm-").map(str::to_owned).unwrap_or(name);
     let dependencies = package["dependencies"].as_array().unwrap();
-    // Connect's tests start a broker in their own process.
+    // Tests of the programs above the client start a broker in their own process.
     let is_test_broker = |it: &Value| {
-        package["name"] == "klamm-connect"
-            && it["kind"] == "dev"
-            && (it["name"] == "klamm-broker" || it["name"] == "klamm-log")
+        let is_part = it["name"] == "klamm-broker" || it["name"] == "klamm-log";
+        it["kind"] == "dev"
+            && (it["name"] == "klamm-embedded" || package["name"] == "klamm-connect" && is_part)
     };
     Member {
         name: own(text(&package["name"])),

@@ -1,0 +1,1 @@
+//! Replication between clusters: MirrorMaker 2, and exact mirrors.

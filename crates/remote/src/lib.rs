@@ -1,0 +1,1 @@
+//! Object stores for tiered storage: S3, Google Cloud Storage and Azure.
