@@ -31,9 +31,11 @@ pub(crate) fn start(verbose: u8) {
             }
         })
     });
-    LEVEL.get_or_init(|| {
-        Arc::new(LogLevel::new(LevelFilter::current(), |level| set_filter(&level.to_string())))
-    });
+    LEVEL.get_or_init(|| Arc::new(LogLevel::new(LevelFilter::current(), set_level)));
+}
+
+fn set_level(level: LevelFilter) {
+    set_filter(&with_audit(level).to_string());
 }
 
 /// Replaces the log's filter with directives in the syntax of `RUST_LOG`.
@@ -60,4 +62,19 @@ fn level_of(verbose: u8) -> LevelFilter {
 /// No level turns the audit log off, since clients can set the level.
 fn with_audit(level: LevelFilter) -> EnvFilter {
     EnvFilter::new(format!("{level},klamm::audit={}", level.max(LevelFilter::INFO)))
+}
+
+#[cfg(test)]
+mod tests {
+    use tracing::{Level, enabled};
+
+    use super::*;
+
+    #[test]
+    fn a_level_that_a_client_sets_keeps_the_audit_log() {
+        start(0);
+        set_level(LevelFilter::ERROR);
+        assert!(enabled!(target: "klamm::audit", Level::INFO));
+        assert!(!enabled!(Level::WARN));
+    }
 }
