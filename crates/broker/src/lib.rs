@@ -19,6 +19,7 @@ mod worker_threads;
 pub use connections::listener::ListenError;
 pub use controller::{DriverError, MetadataLogError};
 pub use log_level::LogLevel;
+pub use metrics::{Sampling, Telemetry};
 pub use observer::{Observer, ReplicaStatus};
 pub use security::SecurityError;
 pub use security::listener_security::ListenerSecurityError;

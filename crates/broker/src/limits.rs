@@ -48,6 +48,27 @@ pub(crate) const METRICS_PARTITIONS_MAX: usize = 10_000;
 /// index.
 pub(crate) const METRICS_GROUP_OFFSETS_MAX: usize = 10_000;
 
+/// Bytes of a label or a metric's name that a client chose. A longer one is cut.
+pub(crate) const METRICS_LABEL_BYTES_MAX: usize = 255;
+
+/// Memory for the metrics that clients push. A push beyond it is dropped and counted.
+pub(crate) const CLIENT_METRICS_BYTES_MAX: usize = 32 << 20;
+
+/// Series that are kept of one push.
+pub(crate) const CLIENT_SERIES_MAX: usize = 5_000;
+
+/// Labels that are kept of a pushed series.
+pub(crate) const CLIENT_LABELS_MAX: usize = 16;
+
+/// Spans that wait for their export. Further ones are dropped.
+pub(crate) const SPANS_QUEUED_MAX: usize = 4096;
+
+/// Batches of a Produce request that are searched for `traceparent` headers, and traces that it joins.
+pub(crate) const TRACES_PER_REQUEST_MAX: usize = 64;
+
+/// Bytes of a batch that are decompressed for that search.
+pub(crate) const TRACED_BATCH_BYTES_MAX: usize = 1 << 20;
+
 /// How long the controller is asked to change in-sync replicas before the request is made anew from what is
 /// proposed then.
 pub(crate) const ISR_CHANGE_MS_MAX: u64 = 10_000;

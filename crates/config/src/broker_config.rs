@@ -169,6 +169,7 @@ snapshot! {
         transaction_state_log_segment_bytes: i32 = "transaction.state.log.segment.bytes",
         transaction_two_phase_commit_enable: bool = "transaction.two.phase.commit.enable",
         transactional_id_expiration_ms: i32 = "transactional.id.expiration.ms",
+        telemetry_max_bytes: i32 = "telemetry.max.bytes",
         unclean_leader_election_interval_ms: i64 = "unclean.leader.election.interval.ms",
         unstable_api_versions_enable: bool = "unstable.api.versions.enable",
     }

@@ -26,6 +26,7 @@ mod group;
 mod kafka_flags;
 mod log;
 mod logging;
+mod opentelemetry;
 mod output;
 mod partition;
 mod printable;

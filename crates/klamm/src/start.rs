@@ -11,6 +11,7 @@ use klamm_broker::environment::{Environment, Place};
 use klamm_config::load::{LoadError, Loaded, Options, load};
 
 use crate::failure::Failure;
+use crate::opentelemetry::Export;
 use crate::registry::InBroker;
 use crate::{environment, signals};
 
@@ -107,6 +108,9 @@ async fn serve(
         _ = &mut stop => return Ok(()),
     };
     let mut server = started.map_err(|error| Failure::new(error.to_string()))?;
+    if let Some(export) = Export::configured() {
+        export.start(&server);
+    }
     tell_ready(&server, began);
     let registry = registry.map(|registry| registry.start(server.addresses()));
     let failed = tokio::select! {

@@ -98,6 +98,12 @@ impl ConfigsImage {
         self.of(resource)?.get(name)
     }
 
+    /// Returns the settings of the resources of one kind, without walking the others.
+    pub fn of_kind(&self, kind: ConfigResourceType) -> impl Iterator<Item = &ConfigMap> {
+        let from_first = self.resources.range(ConfigResource { kind, name: "".into() }..);
+        from_first.take_while(move |(resource, _)| resource.kind == kind).map(|(_, settings)| settings)
+    }
+
     /// Every resource with its settings, ordered.
     pub fn iter(&self) -> impl Iterator<Item = (&ConfigResource, &ConfigMap)> + '_ {
         self.resources.iter()

@@ -47,6 +47,17 @@ impl<'a> Batch<'a> {
     }
 }
 
+impl Compression {
+    /// Decompresses bytes that are not a batch, and fails if that gives more than `bytes_max`.
+    pub fn decompress(self, bytes: &[u8], bytes_max: usize) -> Result<Cow<'_, [u8]>, RecordError> {
+        let limits = DecompressLimits { record_bytes_max: bytes_max, batch_bytes_max: bytes_max };
+        match self {
+            Self::None => Ok(Cow::Borrowed(bytes)),
+            codec => Stream::new(codec, bytes, limits)?.into_whole().map(Cow::Owned),
+        }
+    }
+}
+
 pub(crate) fn compression(header: &BatchHeader) -> Result<Compression, RecordError> {
     let unknown = || RecordError::Decompress(format!("unknown codec {}", header.attributes.compression_id()));
     header.attributes.compression().ok_or_else(unknown)

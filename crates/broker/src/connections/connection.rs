@@ -224,7 +224,14 @@ impl Connection {
 
     fn handle_frame(&mut self, range: Range<usize>) -> Result<(), Closed> {
         let frame = self.inbound.frame(range);
-        match dispatch::handle(&self.broker, &self.peer, frame, self.last_read)? {
+        let mut outcome = dispatch::handle(&self.broker, &self.peer, frame, self.last_read)?;
+        // The frames of a login hold secrets, and may have no request header.
+        if let Some(spans) = self.broker.metrics().spans.get()
+            && self.login_deadline.is_none()
+        {
+            outcome = spans.trace(&self.broker, &self.peer, frame, self.last_read, outcome);
+        }
+        match outcome {
             Outcome::Respond(response) if self.unanswered.is_empty() => self.queue(response),
             Outcome::Respond(response) => {
                 self.ready_bytes += response.bytes.len();

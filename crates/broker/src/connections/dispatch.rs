@@ -187,6 +187,8 @@ const SERVED: &[Served] = &[
     served(ApiKey::ConsumerGroupHeartbeat, On::Broker, handlers::consumer_group_heartbeat::handle),
     served(ApiKey::ConsumerGroupDescribe, On::Broker, handlers::consumer_group_describe::handle),
     served(ApiKey::ControllerRegistration, On::Controller, handlers::controller_registration::handle),
+    served(ApiKey::GetTelemetrySubscriptions, On::Broker, handlers::get_telemetry_subscriptions::handle),
+    served(ApiKey::PushTelemetry, On::Broker, handlers::push_telemetry::handle),
     served(ApiKey::AssignReplicasToDirs, On::Controller, handlers::assign_replicas_to_dirs::handle),
     by_controller(ApiKey::AddRaftVoter, handlers::add_raft_voter::handle, handlers::add_raft_voter::refuse),
     by_controller(

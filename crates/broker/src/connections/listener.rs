@@ -87,7 +87,7 @@ fn hand_over(
         is_enveloped: false,
         session: Session::begin(security.as_deref(), Principal::anonymous()),
         muted_until: Default::default(),
-        is_librdkafka: Default::default(),
+        software: Default::default(),
         heartbeats_of: Default::default(),
     };
     let broker = broker.clone();

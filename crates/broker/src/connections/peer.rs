@@ -1,8 +1,7 @@
 //! The peer at the other end of a connection.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -27,13 +26,27 @@ pub(crate) struct Peer {
     pub(crate) session: Session,
     /// Until when a quota keeps the connection from being read.
     pub(crate) muted_until: Mutex<Option<Instant>>,
-    /// Whether ApiVersions has named librdkafka or one of its bindings.
-    pub(crate) is_librdkafka: AtomicBool,
+    /// The client library, once ApiVersions has named it.
+    pub(crate) software: OnceLock<Software>,
     /// The broker whose heartbeats come from there.
     pub(crate) heartbeats_of: Mutex<Option<Incarnation>>,
 }
 
+/// A client library (KIP-511).
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Software {
+    pub(crate) name: String,
+    pub(crate) version: String,
+}
+
 impl Peer {
+    /// Whether the client is librdkafka or one of its bindings.
+    pub(crate) fn is_librdkafka(&self) -> bool {
+        self.software
+            .get()
+            .is_some_and(|it| it.name.contains("rdkafka") || it.name.starts_with("confluent-kafka-"))
+    }
+
     /// Whether requests of this client come by way of a broker, this one or another.
     pub(crate) fn is_through_broker(&self) -> bool {
         self.is_enveloped || self.role == ListenerRole::Broker

@@ -4,8 +4,6 @@
 //! The answer to an unknown version is version 0 with one entry, this API's own range, so that any client can
 //! go on from there. From v5 on a client may say which cluster and node it means to talk to (KIP-1242).
 
-use std::sync::atomic::Ordering;
-
 use klamm_metadata::features;
 use klamm_protocol::messages::api_versions_request::ApiVersionsRequest;
 use klamm_protocol::messages::api_versions_response::{
@@ -15,16 +13,21 @@ use klamm_protocol::{ApiKey, ErrorCode, Reader};
 
 use crate::broker::Broker;
 use crate::connections::dispatch;
+use crate::connections::peer::Software;
 use crate::connections::request::{HandlerResult, RequestContext};
+use crate::metrics::shortened;
 
 /// Before this version clients cannot read a feature whose lowest level is 0.
 const ZERO_MIN_FEATURES_SINCE: i16 = 4;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: ApiVersionsRequest<'_> = context.decode(&mut body)?;
-    let name = &request.client_software_name;
-    let is_librdkafka = name.contains("rdkafka") || name.starts_with("confluent-kafka-");
-    context.peer.is_librdkafka.store(is_librdkafka, Ordering::Relaxed);
+    if !request.client_software_name.is_empty() {
+        context.peer.software.get_or_init(|| Software {
+            name: shortened(&request.client_software_name).to_owned(),
+            version: shortened(&request.client_software_version).to_owned(),
+        });
+    }
     match check(context.broker, context.version, &request) {
         Ok(()) => context.respond(&answer(context)),
         Err(error_code) => context.respond(&ApiVersionsResponse { error_code, ..Default::default() }),
@@ -80,12 +83,20 @@ fn answer(context: &RequestContext<'_>) -> ApiVersionsResponse<'static> {
         min_version_level: level,
     });
     ApiVersionsResponse {
-        api_keys: dispatch::advertised(context.peer.role, unstable).collect(),
+        api_keys: dispatch::advertised(context.peer.role, unstable)
+            .filter(|api| is_offered(context.broker, api.api_key))
+            .collect(),
         supported_features: supported_features(context.version),
         finalized_features_epoch: image.provenance.last_offset,
         finalized_features: finalized.collect(),
         ..ApiVersionsResponse::default()
     }
+}
+
+/// As in Kafka, clients are offered the telemetry APIs only if their metrics would be shown somewhere.
+fn is_offered(broker: &Broker, api_key: i16) -> bool {
+    ![ApiKey::GetTelemetrySubscriptions, ApiKey::PushTelemetry].map(ApiKey::as_i16).contains(&api_key)
+        || broker.layers().text("klamm.metrics.listener").is_some_and(|address| !address.is_empty())
 }
 
 fn supported_features(version: i16) -> Vec<SupportedFeatureKey<'static>> {

@@ -56,7 +56,7 @@ fn unwrap_client(broker: &Peer, envelope: &EnvelopeRequest<'_>) -> Result<Peer, 
         is_enveloped: true,
         session: Session::forwarded(principal, client.token_authenticated),
         muted_until: Default::default(),
-        is_librdkafka: Default::default(),
+        software: Default::default(),
         heartbeats_of: Default::default(),
     })
 }

@@ -5,7 +5,6 @@
 
 use std::borrow::Cow;
 use std::collections::{BTreeSet, HashSet};
-use std::sync::atomic::Ordering;
 
 use klamm_metadata::MetadataImage;
 use klamm_metadata::partition::Partition;
@@ -142,7 +141,7 @@ fn answer<'r>(
     let controller_id = some_broker(&brokers, peer);
     // librdkafka forgets a partition's new leader if the same answer drops the old one from the brokers, and
     // asks again only after a second. So a lost leader stays in its list for a moment.
-    if peer.is_librdkafka.load(Ordering::Relaxed) {
+    if peer.is_librdkafka() {
         let lost = broker.lost_leaders();
         brokers.extend(view.brokers(|id, is_fenced| is_fenced && lost.contains(&id)));
     }

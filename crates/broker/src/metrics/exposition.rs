@@ -2,6 +2,9 @@
 
 use std::fmt::{Display, Write};
 
+use super::otlp::Points;
+use crate::limits::METRICS_LABEL_BYTES_MAX;
+
 /// The format's media type.
 pub(super) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
@@ -23,24 +26,38 @@ pub(super) type Label<'l> = (&'l str, &'l str);
 #[derive(Debug, Default)]
 pub(super) struct Page {
     text: String,
+    /// Takes the samples instead of the text, for an OpenTelemetry export.
+    points: Option<Points>,
 }
 
 /// The samples of one metric. They follow its head without others between them.
 pub(super) struct Family<'p> {
     text: &'p mut String,
-    name: &'static str,
+    points: Option<&'p mut Points>,
+    name: &'p str,
 }
 
 impl Page {
+    pub(super) fn with_points(points: Points) -> Self {
+        Self { text: String::new(), points: Some(points) }
+    }
+
+    pub(super) fn into_points(self) -> Option<Points> {
+        self.points
+    }
+
     /// Begins a family. A family is begun once on a page.
-    pub(super) fn family(&mut self, name: &'static str, kind: Kind, help: &str) -> Family<'_> {
+    pub(super) fn family<'p>(&'p mut self, name: &'p str, kind: Kind, help: &str) -> Family<'p> {
+        if let Some(points) = &mut self.points {
+            points.family(name, kind, help);
+        }
         let kind = match kind {
             Kind::Counter => "counter",
             Kind::Gauge => "gauge",
             Kind::Histogram => "histogram",
         };
         write(&mut self.text, format_args!("# HELP {name} {help}\n# TYPE {name} {kind}\n"));
-        Family { text: &mut self.text, name }
+        Family { text: &mut self.text, points: self.points.as_mut(), name }
     }
 
     /// A gauge without labels.
@@ -71,6 +88,9 @@ impl Family<'_> {
 
     /// A sample whose name is the family's with a suffix, as histograms have.
     pub(super) fn sample_of(&mut self, suffix: &str, labels: &[Label<'_>], value: impl Display) {
+        if let Some(points) = &mut self.points {
+            return points.sample(suffix, labels, value.to_string().parse().unwrap_or(f64::NAN));
+        }
         write(self.text, format_args!("{}{suffix}", self.name));
         for (at, (name, value)) in labels.iter().enumerate() {
             write(self.text, format_args!("{}{name}=\"", if at == 0 { '{' } else { ',' }));
@@ -82,6 +102,11 @@ impl Family<'_> {
         }
         write(self.text, format_args!(" {value}\n"));
     }
+}
+
+/// Cuts a text that a client chose to the length of a label.
+pub(crate) fn shortened(text: &str) -> &str {
+    &text[..text.floor_char_boundary(METRICS_LABEL_BYTES_MAX)]
 }
 
 fn write(text: &mut String, arguments: std::fmt::Arguments<'_>) {

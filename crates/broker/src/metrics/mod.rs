@@ -10,6 +10,7 @@
 //! - The series that grow with topics, partitions or groups are bounded ([`crate::limits`]), and what is left
 //!   out is counted.
 
+mod clients;
 mod cluster;
 mod coordination;
 mod exposition;
@@ -17,6 +18,7 @@ mod groups;
 mod health;
 mod http;
 mod latency;
+mod otlp;
 mod partitions;
 mod process;
 mod quorum;
@@ -25,13 +27,18 @@ mod scrape;
 mod server;
 mod traffic;
 
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use klamm_protocol::{ApiKey, ErrorCode};
 
+pub(crate) use exposition::shortened;
+pub use otlp::{Sampling, Telemetry};
 pub(crate) use server::serve;
 pub(crate) use traffic::Traffic;
 
+use clients::ClientMetrics;
+use otlp::Spans;
 use requests::RequestCounters;
 
 /// All counters of a broker.
@@ -40,6 +47,9 @@ pub(crate) struct Metrics {
     /// Of all topics together, by thread.
     traffic: Box<[Traffic]>,
     started_ms: i64,
+    pub(crate) clients: ClientMetrics,
+    /// Set if requests are traced.
+    pub(crate) spans: OnceLock<Arc<Spans>>,
 }
 
 impl Metrics {
@@ -47,7 +57,13 @@ impl Metrics {
     pub(crate) fn new(threads: usize, started_ms: i64) -> Self {
         let threads = threads.max(1);
         let traffic = (0..threads).map(|_| Traffic::default()).collect();
-        Self { requests: RequestCounters::new(threads), traffic, started_ms }
+        Self {
+            requests: RequestCounters::new(threads),
+            traffic,
+            started_ms,
+            clients: ClientMetrics::default(),
+            spans: OnceLock::new(),
+        }
     }
 
     /// A request has arrived.

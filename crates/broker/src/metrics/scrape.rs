@@ -16,24 +16,30 @@ use crate::replicas::partition::HostedTopics;
 /// connections.
 pub(super) fn page(broker: &Broker) -> String {
     let mut page = Page::default();
+    write(&mut page, broker);
+    page.into_string()
+}
+
+pub(super) fn write(page: &mut Page, broker: &Broker) {
     let (image, hosted) = (broker.image(), broker.hosted());
-    write_process(&mut page, broker);
-    write_broker(&mut page, broker);
-    broker.metrics().requests.write(&mut page);
-    let topics_omitted = write_traffic(&mut page, broker, &hosted);
+    write_process(page, broker);
+    write_broker(page, broker);
+    write_disk_space(page, broker);
+    broker.metrics().requests.write(page);
+    let topics_omitted = write_traffic(page, broker, &hosted);
     let replicas = ReplicaSamples::of(&image, &hosted, broker.node_id());
-    replicas.write(&mut page);
-    ClusterSample::of(&image).write(&mut page, broker.controller().leader_id() == broker.node_id());
-    quorum::write(&mut page, &broker.controller().replica_status().borrow());
+    replicas.write(page);
+    ClusterSample::of(&image).write(page, broker.controller().leader_id() == broker.node_id());
+    quorum::write(page, &broker.controller().replica_status().borrow());
     let groups = GroupSamples::of(broker.groups(), &hosted);
-    groups.write(&mut page);
-    coordination::write(&mut page, broker);
+    groups.write(page);
+    coordination::write(page, broker);
     let help = "Things whose series are left out, because there are more than the page may show.";
     let mut omitted = page.family("klamm_metrics_omitted", Kind::Gauge, help);
     omitted.sample(&[("of", "topics")], topics_omitted);
     omitted.sample(&[("of", "partitions")], replicas.omitted());
     omitted.sample(&[("of", "committed_offsets")], groups.omitted());
-    page.into_string()
+    broker.metrics().clients.write(page, broker.environment().clock.monotonic_ms());
 }
 
 fn write_process(page: &mut Page, broker: &Broker) {
@@ -79,6 +85,17 @@ fn write_broker(page: &mut Page, broker: &Broker) {
     for directory in directories {
         let path = directory.path().display().to_string();
         family.sample(&[("logDirectory", &path)], u8::from(!directory.is_online()));
+    }
+}
+
+fn write_disk_space(page: &mut Page, broker: &Broker) {
+    let help = "The share of a log directory's volume that is free, from 0 to 1.";
+    let mut family = page.family("klamm_log_directory_free_ratio", Kind::Gauge, help);
+    for directory in broker.log_dirs().directories().iter().filter(|directory| directory.is_online()) {
+        if let Ok(space) = broker.environment().disk.space(directory.path()) {
+            let ratio = space.usable_bytes as f64 / space.total_bytes.max(1) as f64;
+            family.sample(&[("logDirectory", &directory.path().display().to_string())], ratio);
+        }
     }
 }
 

@@ -40,7 +40,7 @@ use crate::replicas::log_maintenance;
 use crate::security::stored_credentials::StoredCredentials;
 use crate::security::{Security, SecurityError, token_expiry, transport};
 
-use crate::metrics::{self, Metrics};
+use crate::metrics::{self, Metrics, Sampling, Telemetry};
 use crate::observer::Observer;
 use crate::peers::Peers;
 use crate::replicas::apply_metadata::{self, MetadataPublisher};
@@ -424,6 +424,12 @@ impl Server {
     /// A look into the node, for as long as it runs.
     pub fn observer(&self) -> Observer {
         Observer::new(&self.broker)
+    }
+
+    /// Returns the source of OpenTelemetry exports, whose `resource` attributes describe this node. With
+    /// `sampling`, requests are traced from now on.
+    pub fn telemetry(&self, resource: &[(String, String)], sampling: Option<Sampling>) -> Telemetry {
+        Telemetry::new(&self.broker, resource, sampling)
     }
 
     /// Waits until the broker can no longer go on, and says why.

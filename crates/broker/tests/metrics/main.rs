@@ -15,7 +15,11 @@ use klamm_net::{Network, Outbound, Stream};
 use klamm_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use klamm_protocol::messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use klamm_protocol::messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
-use klamm_protocol::{Records, Request, Writer, frame};
+use klamm_protocol::messages::{
+    GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse, PushTelemetryRequest,
+    PushTelemetryResponse,
+};
+use klamm_protocol::{Decode, ErrorCode, Reader, Records, Request, Writer, frame};
 use klamm_records::{BatchBuilder, NewRecord};
 
 use network::MemoryNetwork;
@@ -95,14 +99,16 @@ async fn read(stream: &mut Stream, count: usize) -> Vec<u8> {
     bytes
 }
 
-/// Sends a request and waits for its answer, which is not looked at.
-async fn call<R: Request>(stream: &mut Stream, request: &R, version: i16) {
+/// Sends a request and returns its answer, header included.
+async fn call<R: Request>(stream: &mut Stream, request: &R, version: i16) -> Vec<u8> {
     let mut writer = Writer::new();
     frame::encode_request(&mut writer, request, version, 7, Some("test")).unwrap();
     write(stream, writer.as_bytes()).await;
     let prefix = read(stream, frame::PREFIX_LEN).await;
     let size = frame::size(&prefix, usize::MAX).unwrap().unwrap();
-    assert_eq!(read(stream, size).await.len(), size);
+    let answer = read(stream, size).await;
+    assert_eq!(answer.len(), size);
+    answer
 }
 
 /// A batch of three records.
@@ -177,6 +183,36 @@ async fn what_clients_do_is_counted() {
         "klamm_metrics_omitted{of=\"partitions\"} 0",
     ] {
         assert!(page.body.lines().any(|shown| shown == line), "no {line} in\n{}", page.body);
+    }
+    drop(stream);
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn wrong_pushes_of_client_metrics_get_kafkas_errors() {
+    let node = Node::start().await;
+    let mut stream = node.network.dial("localhost", KAFKA_PORT).await.unwrap();
+    let answer = call(&mut stream, &GetTelemetrySubscriptionsRequest::default(), 0).await;
+    let given = GetTelemetrySubscriptionsResponse::decode(&mut Reader::new(&answer[5..]), 0).unwrap();
+    assert_eq!((given.requested_metrics.len(), given.push_interval_ms), (0, 300_000));
+    let (client_instance_id, subscription_id) = (given.client_instance_id, given.subscription_id);
+    let right = || PushTelemetryRequest { client_instance_id, subscription_id, ..Default::default() };
+    let too_large = vec![0; given.telemetry_max_bytes as usize + 1];
+    for (request, expected) in [
+        (right(), ErrorCode::NONE),
+        (PushTelemetryRequest::default(), ErrorCode::INVALID_REQUEST),
+        (
+            PushTelemetryRequest { subscription_id: !subscription_id, ..right() },
+            ErrorCode::UNKNOWN_SUBSCRIPTION_ID,
+        ),
+        (PushTelemetryRequest { compression_type: -1, ..right() }, ErrorCode::UNSUPPORTED_COMPRESSION_TYPE),
+        (PushTelemetryRequest { metrics: too_large.into(), ..right() }, ErrorCode::TELEMETRY_TOO_LARGE),
+    ] {
+        let answer = call(&mut stream, &request, 0).await;
+        assert_eq!(
+            PushTelemetryResponse::decode(&mut Reader::new(&answer[5..]), 0).unwrap().error_code,
+            expected
+        );
     }
     drop(stream);
     node.stop().await;

@@ -60,10 +60,10 @@ settings! { pub(super) GROUP:
 }
 
 settings! { pub(super) CLIENT_METRICS:
-    list "metrics" = "", any, per_resource, later:
+    list "metrics" = "", any, per_resource, done:
         "Prefixes of the metrics that clients push; `*` is all, empty is none.";
-    int "interval.ms" = "300000", between(100, 3_600_000), per_resource, later:
+    int "interval.ms" = "300000", between(100, 3_600_000), per_resource, done:
         "How often clients push.";
-    list "match" = "", client_match, per_resource, later:
+    list "match" = "", client_match, per_resource, done:
         "Which clients push, as `selector=regex,…`.";
 }

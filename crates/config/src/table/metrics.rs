@@ -15,7 +15,7 @@ settings! { pub(super) METRICS:
         "Classes that report Kafka's older metrics.";
     int "kafka.metrics.polling.interval.secs" = "10", at_least(1), read_only, moot:
         "How often such a class is called.";
-    int "telemetry.max.bytes" = "1048576", at_least(1), read_only, later:
+    int "telemetry.max.bytes" = "1048576", at_least(1), read_only, done:
         "Most bytes of metrics that a client may push at a time.";
 }
 

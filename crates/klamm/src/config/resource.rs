@@ -30,13 +30,18 @@ pub(crate) struct Resource {
     /// A group's
     #[arg(short, long, value_name = "NAME")]
     group: Option<String>,
+
+    /// A subscription's to the metrics of clients
+    #[arg(long, value_name = "NAME")]
+    client_metrics: Option<String>,
 }
 
 impl Resource {
     pub(crate) fn resource(&self) -> ConfigResource {
-        match (&self.topic, &self.group) {
-            (Some(topic), _) => ConfigResource::topic(topic),
-            (_, Some(group)) => ConfigResource::group(group),
+        match (&self.topic, &self.group, &self.client_metrics) {
+            (Some(topic), ..) => ConfigResource::topic(topic),
+            (_, Some(group), _) => ConfigResource::group(group),
+            (.., Some(name)) => ConfigResource { kind: ResourceType::ClientMetrics, name: name.clone() },
             _ => ConfigResource::broker(self.broker),
         }
     }

@@ -23,7 +23,7 @@ pub(super) fn translate(words: &[&str]) -> Option<Vec<String>> {
 #[derive(Default)]
 struct Change {
     is_describe: bool,
-    /// `topics`, `brokers` or `groups`; empty where a flag as `--topic` says it.
+    /// The entity type, such as `topics`; empty where a flag as `--topic` says it.
     kind: String,
     name: Option<String>,
     set: Vec<String>,
@@ -45,6 +45,7 @@ impl Change {
             ("topics", Some(name)) => vec!["--topic".to_owned(), name],
             ("brokers", Some(id)) => vec!["--broker".to_owned(), id],
             ("brokers", None) => vec!["--cluster".to_owned()],
+            ("client-metrics", Some(name)) => vec!["--client-metrics".to_owned(), name],
             ("groups", Some(name)) => vec!["--group".to_owned(), name],
             _ => return None,
         };

@@ -1,0 +1,79 @@
+//! Metrics that clients push (KIP-714), shown beside the broker's own.
+//!
+//! Clients are asked for cumulative values, so the last push of each says everything. A client that only asks
+//! for its subscription leaves no state behind.
+
+mod pushes;
+mod series;
+mod subscriptions;
+
+use klamm_protocol::{ErrorCode, Uuid};
+use parking_lot::Mutex;
+
+use self::pushes::{Push, Pushes};
+pub(crate) use self::subscriptions::Subscription;
+use self::subscriptions::Subscriptions;
+use super::exposition::{Page, shortened};
+use crate::connections::request::RequestContext;
+
+#[derive(Default)]
+pub(crate) struct ClientMetrics {
+    subscriptions: Mutex<Subscriptions>,
+    pushes: Mutex<Pushes>,
+}
+
+impl ClientMetrics {
+    /// Returns the subscription of the client that sent a request.
+    pub(crate) fn subscription(&self, context: &RequestContext<'_>, instance: Uuid) -> Subscription {
+        let (mut client, address) = (identity(context, instance), context.peer.address);
+        client.push(("client_source_address", address.ip().to_canonical().to_string()));
+        client.push(("client_source_port", address.port().to_string()));
+        let mut subscriptions = self.subscriptions.lock();
+        subscriptions.follow(&context.broker.image().configs);
+        subscriptions.of(&client)
+    }
+
+    pub(crate) fn is_too_early(&self, instance: Uuid, subscription: &Subscription, now_ms: i64) -> bool {
+        self.pushes.lock().is_too_early(instance, subscription.interval_ms.into(), now_ms)
+    }
+
+    /// Replaces a client's series by those of `metrics`, an uncompressed OTLP `MetricsData`.
+    pub(crate) fn push(
+        &self,
+        context: &RequestContext<'_>,
+        instance: Uuid,
+        subscription: &Subscription,
+        metrics: &[u8],
+    ) -> Result<(), ErrorCode> {
+        let series = series::decode(metrics, subscription).map_err(|_| ErrorCode::INVALID_RECORD)?;
+        let mut client = identity(context, instance);
+        client.push(("client_principal", context.peer.session.client().principal.to_string()));
+        let at_ms = context.broker.environment().clock.monotonic_ms();
+        self.pushes
+            .lock()
+            .keep(instance, Push { client, series, at_ms, interval_ms: subscription.interval_ms.into() });
+        Ok(())
+    }
+
+    pub(super) fn write(&self, page: &mut Page, now_ms: i64) {
+        let current = self.pushes.lock().current(now_ms);
+        page.gauge(
+            "kafka_server_client_metrics_instance_count",
+            "Clients whose pushed metrics are shown.",
+            current.len(),
+        );
+        let help = "Pushes of client metrics that found no room.";
+        page.counter("klamm_client_metrics_dropped_total", help, self.pushes.lock().dropped);
+        pushes::write(page, &current);
+    }
+}
+
+fn identity(context: &RequestContext<'_>, instance: Uuid) -> Vec<(&'static str, String)> {
+    let software = context.peer.software.get().cloned().unwrap_or_default();
+    vec![
+        ("client_id", shortened(context.client_id).to_owned()),
+        ("client_instance_id", instance.to_string()),
+        ("client_software_name", software.name),
+        ("client_software_version", software.version),
+    ]
+}

@@ -1,0 +1,110 @@
+//! The last push of each client instance, within a bound on memory.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use klamm_protocol::Uuid;
+
+use super::series::Series;
+use crate::limits::CLIENT_METRICS_BYTES_MAX;
+use crate::metrics::exposition::Page;
+
+/// A push is shown for three intervals, and at least this long, as Kafka remembers its client.
+const KEPT_MS_MIN: i64 = 60_000;
+const SWEEP_INTERVAL_MS: i64 = 1000;
+
+pub(super) struct Push {
+    /// The labels that name the client.
+    pub(super) client: Vec<(&'static str, String)>,
+    pub(super) series: Vec<Series>,
+    pub(super) at_ms: i64,
+    pub(super) interval_ms: i64,
+}
+
+impl Push {
+    /// The client's labels count for each series, because the page repeats them.
+    fn bytes(&self) -> usize {
+        let client: usize = self.client.iter().map(|(name, value)| name.len() + value.len()).sum();
+        size_of::<Self>() + client + self.series.iter().map(|it| client + it.bytes()).sum::<usize>()
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Pushes {
+    by_instance: BTreeMap<Uuid, Arc<Push>>,
+    bytes: usize,
+    swept_ms: i64,
+    /// Pushes that found no room.
+    pub(super) dropped: u64,
+}
+
+impl Pushes {
+    /// Clients may shorten an interval by half, to spread their pushes.
+    pub(super) fn is_too_early(&self, instance: Uuid, interval_ms: i64, now_ms: i64) -> bool {
+        self.by_instance.get(&instance).is_some_and(|last| now_ms - last.at_ms < interval_ms / 2)
+    }
+
+    pub(super) fn keep(&mut self, instance: Uuid, push: Push) {
+        self.expire(push.at_ms);
+        self.bytes -= self.by_instance.remove(&instance).map_or(0, |last| last.bytes());
+        let bytes = self.bytes + push.bytes();
+        if bytes > CLIENT_METRICS_BYTES_MAX {
+            self.dropped += 1;
+            return;
+        }
+        self.bytes = bytes;
+        self.by_instance.insert(instance, Arc::new(push));
+    }
+
+    pub(super) fn current(&mut self, now_ms: i64) -> Vec<Arc<Push>> {
+        self.expire(now_ms);
+        self.by_instance.values().cloned().collect()
+    }
+
+    fn expire(&mut self, now_ms: i64) {
+        if now_ms - self.swept_ms >= SWEEP_INTERVAL_MS {
+            self.swept_ms = now_ms;
+            let expired = self
+                .by_instance
+                .extract_if(.., |_, it| now_ms - it.at_ms > KEPT_MS_MIN.max(3 * it.interval_ms));
+            self.bytes -= expired.map(|(_, push)| push.bytes()).sum::<usize>();
+        }
+    }
+}
+
+/// Writes the series of all clients, grouped into families.
+pub(super) fn write(page: &mut Page, pushes: &[Arc<Push>]) {
+    let mut all: Vec<_> =
+        pushes.iter().flat_map(|push| push.series.iter().map(move |it| (it, push))).collect();
+    all.sort_by_key(|(series, _)| &series.name);
+    for same in all.chunk_by(|a, b| a.0.name == b.0.name) {
+        let mut family = page.family(&same[0].0.name, same[0].0.kind, "Pushed by clients.");
+        for (series, push) in same {
+            let client = push.client.iter().map(|(name, value)| (*name, value.as_str()));
+            let own = series.labels.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+            family.sample(&client.chain(own).collect::<Vec<_>>(), series.value);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_push_without_room_is_dropped_until_another_expires() {
+        let large = |at_ms| {
+            let client = vec![("client_id", "x".repeat(CLIENT_METRICS_BYTES_MAX / 2))];
+            Push { client, series: Vec::new(), at_ms, interval_ms: 1000 }
+        };
+        let (mut pushes, [first, second]) = (Pushes::default(), [5, 6].map(Uuid::from_u128));
+        for (instance, at_ms) in [(first, 0), (first, 1000), (second, 2000)] {
+            pushes.keep(instance, large(at_ms));
+        }
+        assert_eq!((pushes.current(2000)[0].at_ms, pushes.dropped), (1000, 1));
+        assert_eq!([1499, 1500].map(|now_ms| pushes.is_too_early(first, 1000, now_ms)), [true, false]);
+        pushes.keep(second, large(62_000));
+        assert_eq!((pushes.current(62_000)[0].at_ms, pushes.dropped), (62_000, 1));
+        assert_eq!((pushes.current(200_000).len(), pushes.bytes), (0, 0));
+    }
+}

@@ -1,0 +1,65 @@
+//! A node's metrics and traces in the OpenTelemetry protocol (OTLP). Sending them is the caller's part.
+//!
+//! OpenTelemetry's SDK is not used, because it cannot export histograms that were counted elsewhere.
+
+pub(crate) mod messages;
+mod points;
+mod spans;
+
+use std::sync::{Arc, Weak};
+
+use prost::Message;
+
+use self::messages::{
+    KeyValue, MetricsData, Resource, ResourceMetrics, ResourceSpans, ScopeMetrics, ScopeSpans, TracesData,
+};
+pub(super) use self::points::Points;
+pub use self::spans::Sampling;
+pub(crate) use self::spans::Spans;
+use super::exposition::Page;
+use super::scrape;
+use crate::broker::Broker;
+
+/// The source of a node's OTLP export requests.
+pub struct Telemetry {
+    broker: Weak<Broker>,
+    resource: Resource,
+    spans: Option<Arc<Spans>>,
+}
+
+impl Telemetry {
+    pub(crate) fn new(
+        broker: &Arc<Broker>,
+        resource: &[(String, String)],
+        sampling: Option<Sampling>,
+    ) -> Self {
+        let attributes = resource.iter().map(|(key, value)| KeyValue::new(key, value)).collect();
+        let spans =
+            sampling.map(|it| broker.metrics().spans.get_or_init(|| Arc::new(Spans::new(it))).clone());
+        Self { broker: Arc::downgrade(broker), resource: Resource { attributes }, spans }
+    }
+
+    /// Returns everything on `/metrics` as an `ExportMetricsServiceRequest`; `None` if the node is gone.
+    /// This takes as long as a scrape.
+    pub fn metrics(&self) -> Option<Vec<u8>> {
+        let broker = self.broker.upgrade()?;
+        let now_ms = broker.environment().clock.now_ms();
+        let mut page = Page::with_points(Points::new(broker.metrics().started_ms, now_ms));
+        scrape::write(&mut page, &broker);
+        let scopes = vec![ScopeMetrics { metrics: page.into_points()?.finish() }];
+        let resources = vec![ResourceMetrics { resource: self.resource.clone(), scopes }];
+        Some(MetricsData { resources }.encode_to_vec())
+    }
+
+    /// Takes the spans that have ended as an `ExportTraceServiceRequest`; `None` if there are none.
+    pub fn take_spans(&self) -> Option<Vec<u8>> {
+        let spans = Some(self.spans.as_ref()?.take()).filter(|spans| !spans.is_empty())?;
+        let resources =
+            vec![ResourceSpans { resource: self.resource.clone(), scopes: vec![ScopeSpans { spans }] }];
+        Some(TracesData { resources }.encode_to_vec())
+    }
+}
+
+fn nanoseconds(milliseconds: i64) -> u64 {
+    (milliseconds.max(0) as u64).saturating_mul(1_000_000)
+}
