@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
-use crate::check::{Check, Verdict};
+use crate::check::{Check, Fault, Verdict};
 use crate::nodes::Software;
 use crate::peers::Peers;
 use crate::program::{self, Output};
@@ -54,6 +54,14 @@ impl<'a> Stage<'a> {
     /// A topic or group that no other check and no other run uses.
     pub(crate) fn own(&self, what: &str) -> String {
         format!("{what}-{}", self.name)
+    }
+
+    /// Returns the path of Klamm's binary, or skips the check if other software is tested.
+    pub(crate) fn klamm(&self) -> Verdict<String> {
+        match self.software {
+            Some(Software::Klamm(binary)) => Ok(binary.display().to_string()),
+            _ => Err(Fault::Skipped("this is part of Klamm's binary".to_owned())),
+        }
     }
 
     /// A folder that is gone after the check.

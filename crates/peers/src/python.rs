@@ -23,6 +23,11 @@ pub fn add_serializers(python: &Path) -> Result<(), String> {
     install(python, &PACKAGE.replace("==", "[avro,json,protobuf]=="))
 }
 
+/// Adds OpenTelemetry's own definitions of its protocol.
+pub fn add_opentelemetry(python: &Path) -> Result<(), String> {
+    install(python, "opentelemetry-proto~=1.30")
+}
+
 fn install(python: &Path, package: &str) -> Result<(), String> {
     let mut pip = Command::new(python);
     pip.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check", package]);

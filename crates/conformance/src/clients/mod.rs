@@ -10,6 +10,7 @@ mod hostile;
 mod kafka_tools;
 mod kcat;
 mod mixed;
+mod monitoring;
 mod numbered;
 mod python;
 mod registry;
@@ -27,6 +28,7 @@ pub(crate) fn all() -> Vec<Check> {
         coordinators::CHECKS,
         franz_go::CHECKS,
         rust_crates::CHECKS,
+        monitoring::CHECKS,
         registry::CHECKS,
         streams::CHECKS,
         folders::CHECKS,

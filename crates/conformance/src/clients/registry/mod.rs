@@ -5,7 +5,6 @@ use std::process::{Command, Stdio};
 
 use super::python;
 use crate::check::{Check, Fault, Needs, Verdict};
-use crate::nodes::Software;
 use crate::program::Background;
 use crate::stage::Stage;
 
@@ -20,7 +19,7 @@ const GO_MODULE: &str = "module check\n\ngo 1.25\n\nrequire github.com/twmb/fran
 fn confluent_kafka(stage: &Stage<'_>) -> Verdict {
     let (_registry, url) = start(stage)?;
     klamm_peers::python::add_serializers(stage.peers.python()?).map_err(Fault::Skipped)?;
-    let args = [stage.bootstrap, &url, &stage.own("topic"), &binary(stage)?];
+    let args = [stage.bootstrap, &url, &stage.own("topic"), &stage.klamm()?];
     python::run(stage, "serializers.py", include_str!("serializers.py"), &args).map(drop)
 }
 
@@ -34,16 +33,9 @@ fn franz_go(stage: &Stage<'_>) -> Verdict {
     stage.run(Command::new("go").args(["run", ".", &url]).current_dir(stage.scratch()), "").map(drop)
 }
 
-fn binary(stage: &Stage<'_>) -> Verdict<String> {
-    match stage.software {
-        Some(Software::Klamm(binary)) => Ok(binary.display().to_string()),
-        _ => Err(Fault::Skipped("the registry is part of Klamm's binary".to_owned())),
-    }
-}
-
 /// Starts a registry with a topic and a group of its own, and returns its URL.
 fn start(stage: &Stage<'_>) -> Verdict<(Background, String)> {
-    let mut command = Command::new(binary(stage)?);
+    let mut command = Command::new(stage.klamm()?);
     command.args(["registry", "--listen", "127.0.0.1:0", "--bootstrap-server", stage.bootstrap]);
     for setting in ["kafkastore.topic", "schema.registry.group.id"] {
         command.arg("--set").arg(format!("{setting}={}", stage.own("schemas")));

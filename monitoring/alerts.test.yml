@@ -1,0 +1,86 @@
+# For `promtool test rules`: each alert is quiet for 30 healthy minutes, and fires after them.
+rule_files: [alerts.yml]
+tests:
+  - interval: 1m
+    input_series:
+      - {series: 'up', values: 1x30 0x90}
+      - {series: 'klamm_build_info', values: 1x30}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - {eval_time: 90m, expr: 'count(ALERTS{alertname="KlammNodeDown", alertstate="firing"})', exp_samples: [{labels: '{}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_controller_kafkacontroller_activecontrollercount', values: 1x30 0x90}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - {eval_time: 90m, expr: 'count(ALERTS{alertname="KlammNoActiveController", alertstate="firing"})', exp_samples: [{labels: '{}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_controller_kafkacontroller_offlinepartitionscount', values: 0x30 2x90}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - {eval_time: 90m, expr: 'count(ALERTS{alertname="KlammOfflinePartitions", alertstate="firing"})', exp_samples: [{labels: '{}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_server_replicamanager_underreplicatedpartitions', values: 0x30 2x90}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - {eval_time: 90m, expr: 'count(ALERTS{alertname="KlammUnderReplicatedPartitions", alertstate="firing"})', exp_samples: [{labels: '{}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_network_requestmetrics_errors_total{request="Produce", error="NOT_ENOUGH_REPLICAS"}', values: 5x30 5+9x90}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - {eval_time: 90m, expr: 'count(ALERTS{alertname="KlammWritesRefused", alertstate="firing"})', exp_samples: [{labels: '{}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_log_logmanager_logdirectoryoffline', values: 0x30 1x90}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - {eval_time: 90m, expr: 'count(ALERTS{alertname="KlammLogDirectoryOffline", alertstate="firing"})', exp_samples: [{labels: '{}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'klamm_log_directory_free_ratio', values: 0.5x30 0.05x90}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - {eval_time: 90m, expr: 'count(ALERTS{alertname="KlammDiskAlmostFull", alertstate="firing"})', exp_samples: [{labels: '{}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'process_open_fds', values: 10x30 95x90}
+      - {series: 'process_max_fds', values: 100x120}
+      - {series: 'klamm_build_info', values: 1x120}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - {eval_time: 90m, expr: 'count(ALERTS{alertname="KlammOpenFilesNearLimit", alertstate="firing"})', exp_samples: [{labels: '{}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_network_requestmetrics_totaltimems_bucket{request="Produce", le="1"}', values: 0+1x30 30x90}
+      - {series: 'kafka_network_requestmetrics_totaltimems_bucket{request="Produce", le="2000"}', values: 0+1x120}
+      - {series: 'kafka_network_requestmetrics_totaltimems_bucket{request="Produce", le="+Inf"}', values: 0+1x120}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - {eval_time: 90m, expr: 'count(ALERTS{alertname="KlammSlowProduce", alertstate="firing"})', exp_samples: [{labels: '{}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_cluster_partition_laststableoffsetlag', values: 5x30 5+10x90}
+      - {series: 'kafka_log_log_logendoffset', values: 0+10x120}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - {eval_time: 90m, expr: 'count(ALERTS{alertname="KlammHangingTransaction", alertstate="firing"})', exp_samples: [{labels: '{}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_consumergroup_current_offset', values: 0+500x30 15000x90}
+      - {series: 'kafka_log_log_logendoffset', values: 200+500x120}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - {eval_time: 90m, expr: 'count(ALERTS{alertname="KlammGroupFallsBehind", alertstate="firing"})', exp_samples: [{labels: '{}', value: 1}]}

@@ -1,0 +1,102 @@
+# Alert rules for Prometheus. Scrape all nodes of one cluster in one job.
+groups:
+  - name: klamm
+    rules:
+      - alert: KlammNodeDown
+        expr: up == 0 and on (job) last_over_time(klamm_build_info[1d])
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Node {{ $labels.instance }} does not answer"
+          description: Read its log and start it again.
+
+      - alert: KlammNoActiveController
+        expr: sum by (job) (kafka_controller_kafkacontroller_activecontrollercount) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Cluster {{ $labels.job }} has no active controller"
+          description: No leader can be elected until a majority of the controllers runs again.
+
+      - alert: KlammOfflinePartitions
+        expr: max by (job) (kafka_controller_kafkacontroller_offlinepartitionscount) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} partitions have no leader"
+          description: They cannot be read or written. Start the brokers that hold their replicas.
+
+      - alert: KlammUnderReplicatedPartitions
+        expr: sum by (job) (kafka_server_replicamanager_underreplicatedpartitions) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} partitions have replicas outside the ISR"
+          description: Look for a broker that is down, slow or throttled.
+
+      - alert: KlammWritesRefused
+        expr: |
+          sum by (job, error) (rate(kafka_network_requestmetrics_errors_total{
+            request="Produce", error=~"NOT_ENOUGH_REPLICAS.*|KAFKA_STORAGE_ERROR"}[2m])) > 0
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: "Producers get {{ $labels.error }}"
+          description: Partitions are below min.insync.replicas, or a disk has failed.
+
+      - alert: KlammLogDirectoryOffline
+        expr: kafka_log_logmanager_logdirectoryoffline == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.logDirectory }} on {{ $labels.instance }} is offline"
+          description: The node's /health page has the cause. Mend the disk and restart the node.
+
+      - alert: KlammDiskAlmostFull
+        expr: klamm_log_directory_free_ratio < 0.1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.logDirectory }} on {{ $labels.instance }} is more than 90 % full"
+          description: Lower retention, move partitions or add space.
+
+      - alert: KlammOpenFilesNearLimit
+        expr: process_open_fds / process_max_fds > 0.9 and on (job, instance) klamm_build_info
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.instance }} uses more than 90 % of its file descriptors"
+          description: Raise its limit, or look for clients that leak connections.
+
+      - alert: KlammSlowProduce
+        expr: |
+          histogram_quantile(0.99,
+            rate(kafka_network_requestmetrics_totaltimems_bucket{request="Produce"}[5m])) > 1000
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "1 % of Produce requests to {{ $labels.instance }} take more than a second"
+          description: Look at its disk and at its followers.
+
+      - alert: KlammHangingTransaction
+        expr: |
+          max by (job, topic, partition) (
+            kafka_cluster_partition_laststableoffsetlag
+            > kafka_log_log_logendoffset - kafka_log_log_logendoffset offset 20m)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A transaction has held back {{ $labels.topic }}-{{ $labels.partition }} for 20 minutes"
+          description: Run klamm transaction find-hanging.
+
+      - alert: KlammGroupFallsBehind
+        expr: |
+          max by (job, consumergroup, topic) (
+            max by (job, topic, partition) (kafka_log_log_logendoffset offset 15m)
+            - on (job, topic, partition) group_right ()
+            max by (job, consumergroup, topic, partition) (kafka_consumergroup_current_offset)) > 100
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Group {{ $labels.consumergroup }} is more than 15 minutes behind on {{ $labels.topic }}"
+          description: Start or add consumers, or delete the group if it is no longer used.
