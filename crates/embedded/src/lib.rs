@@ -136,6 +136,7 @@ fn defaults(count: usize) -> Vec<String> {
         format!("transaction.state.log.min.isr={min_isr}"),
         format!("share.coordinator.state.topic.min.isr={min_isr}"),
         "group.initial.rebalance.delay.ms=0".to_owned(),
+        "group.streams.initial.rebalance.delay.ms=0".to_owned(),
         "controller.quorum.election.timeout.ms=200".to_owned(),
         "klamm.worker.threads=1".to_owned(),
     ];
@@ -144,6 +145,12 @@ fn defaults(count: usize) -> Vec<String> {
             format!("{topic}.num.partitions={replicas}"),
             format!("{topic}.replication.factor={replicas}"),
         ]);
+    }
+    // Members of these groups learn of their partitions from a heartbeat.
+    for kind in ["consumer", "share", "streams"] {
+        let waits =
+            ["assignment.interval.ms=0", "heartbeat.interval.ms=200", "min.heartbeat.interval.ms=200"];
+        settings.extend(waits.map(|wait| format!("group.{kind}.{wait}")));
     }
     settings
 }
