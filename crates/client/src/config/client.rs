@@ -2,7 +2,7 @@
 
 use klamm_net::SecuritySettings;
 
-use super::{ConfigError, Setting, WITHOUT_EFFECT, parse, security, set_in};
+use super::{ConfigError, Setting, WITHOUT_EFFECT, librdkafka, parse, security, set_in};
 
 /// Settings common to producer, consumer and admin client.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -186,7 +186,7 @@ impl AdminConfig {
 
     /// Sets one setting by Kafka's name for it.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), ConfigError> {
-        set_in(self, &[settings(), security::settings(), ADMIN_SETTINGS], name, value)
+        set_in(self, &[settings(), security::settings(), librdkafka::settings(), ADMIN_SETTINGS], name, value)
     }
 
     /// The names of all settings.

@@ -1,7 +1,7 @@
 //! The consumer's settings.
 
 use super::client::{self, HasClient};
-use super::{ClientConfig, ConfigError, Setting, parse, security, set_in};
+use super::{ClientConfig, ConfigError, Setting, librdkafka, parse, security, set_in};
 use crate::consumer::group::assignor::Assignor;
 
 /// `auto.offset.reset`: where to start without a committed offset, or when it no longer exists.
@@ -198,6 +198,12 @@ fn offset_reset(text: &str) -> Result<AutoOffsetReset, String> {
         ("earliest", AutoOffsetReset::Earliest),
         ("latest", AutoOffsetReset::Latest),
         ("none", AutoOffsetReset::None),
+        // librdkafka's names for the same.
+        ("smallest", AutoOffsetReset::Earliest),
+        ("beginning", AutoOffsetReset::Earliest),
+        ("largest", AutoOffsetReset::Latest),
+        ("end", AutoOffsetReset::Latest),
+        ("error", AutoOffsetReset::None),
     ];
     parse::one_of(text, &choices)
         .map_err(|_| "expected one of earliest, latest, none, by_duration:<ISO-8601 duration>".to_owned())
@@ -237,7 +243,14 @@ impl ConsumerConfig {
 
     /// Sets one setting by Kafka's name for it.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), ConfigError> {
-        set_in(self, &[SETTINGS, client::settings(), security::settings()], name, value)
+        let tables = [
+            SETTINGS,
+            client::settings(),
+            security::settings(),
+            librdkafka::settings(),
+            librdkafka::CONSUMER,
+        ];
+        set_in(self, &tables, name, value)
     }
 
     /// The names of all settings.

@@ -6,6 +6,7 @@
 
 mod client;
 mod consumer;
+mod librdkafka;
 mod parse;
 mod producer;
 mod security;
@@ -124,14 +125,15 @@ const WITHOUT_EFFECT: &[&str] = &[
 /// Sets `name` by the first of the tables that knows it.
 fn set_in<C>(config: &mut C, tables: &[&[Setting<C>]], name: &str, value: &str) -> Result<(), ConfigError> {
     let rows = || tables.iter().flat_map(|table| table.iter());
-    if let Some(row) = rows().find(|row| row.name == name) {
+    let kafka_name = librdkafka::kafka_name(name);
+    if let Some(row) = rows().find(|row| row.name == kafka_name) {
         return (row.set)(config, value.trim()).map_err(|reason| ConfigError::Invalid {
             name: row.name,
             value: value.to_owned(),
             reason,
         });
     }
-    if WITHOUT_EFFECT.contains(&name) {
+    if WITHOUT_EFFECT.contains(&name) || librdkafka::WITHOUT_EFFECT.contains(&name) {
         tracing::warn!(setting = name, "this setting has no effect");
         return Ok(());
     }

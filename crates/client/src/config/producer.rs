@@ -3,7 +3,7 @@
 use klamm_records::{Codec, Compression};
 
 use super::client::{self, HasClient};
-use super::{ClientConfig, ConfigError, Setting, parse, security, set_in};
+use super::{ClientConfig, ConfigError, Setting, librdkafka, parse, security, set_in};
 
 /// `acks`: when a produce request counts as done.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -198,7 +198,14 @@ impl ProducerConfig {
 
     /// Sets one setting by Kafka's name for it.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), ConfigError> {
-        set_in(self, &[SETTINGS, client::settings(), security::settings()], name, value)
+        let tables = [
+            SETTINGS,
+            client::settings(),
+            security::settings(),
+            librdkafka::settings(),
+            librdkafka::PRODUCER,
+        ];
+        set_in(self, &tables, name, value)
     }
 
     /// The names of all settings.
