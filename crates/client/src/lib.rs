@@ -55,6 +55,9 @@
 //! tokio = { version = "1", features = ["rt", "macros"] }
 //! ```
 //!
+//! [`Consumer::recv`] and [`Consumer::stream`] return one record at a time, and [`Producer::sink`] takes a
+//! stream of records. The guides are in the repository's folder `docs/client`.
+//!
 //! Invariants:
 //! - Records of one partition are sent and delivered in order, retries included, while idempotence is on.
 //! - Whatever can grow is bounded: records waiting to be sent by `buffer.memory`, records fetched ahead by
@@ -91,12 +94,12 @@ pub use self::consumer::streams::{
     Subtopology,
 };
 pub use self::consumer::{
-    CommitError, ConsumeError, Consumer, CorruptBatch, Event, GroupMetadata, Iter as RecordsIter, Records,
-    StartAt,
+    CommitError, ConsumeError, Consumer, ConsumerRecord, CorruptBatch, Event, GroupMetadata,
+    Iter as RecordsIter, RecordStream, Records, StartAt,
 };
 pub use self::error::{BrokerName, ConnectError, RequestError};
 pub use self::producer::{
-    Delivered, Delivery, DeliveryError, Producer, ProducerRecord, SendError, TransactionError, murmur2,
-    partition_for_key,
+    Delivered, Delivery, DeliveryError, OwnedRecord, ProduceError, Producer, ProducerRecord, ProducerSink,
+    SendError, TransactionError, crc32_partition_for_key, murmur2, partition_for_key,
 };
 pub use self::topic_partition::TopicPartition;

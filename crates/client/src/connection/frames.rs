@@ -18,6 +18,8 @@ pub(super) struct FrameReader {
     start: usize,
     end: usize,
     large: Option<LargeFrame>,
+    /// The buffer of an earlier frame, for the next large one.
+    recycled: Vec<u8>,
 }
 
 /// A frame that reaches beyond the chunk.
@@ -29,6 +31,14 @@ struct LargeFrame {
 }
 
 impl LargeFrame {
+    fn new(size: usize, start: &[u8], recycled: Vec<u8>) -> Self {
+        // A small frame must not keep a much larger buffer alive.
+        let mut bytes = if recycled.capacity() / 4 <= size { recycled } else { Vec::new() };
+        bytes.resize(bytes.len().clamp(start.len(), size), 0);
+        bytes[..start.len()].copy_from_slice(start);
+        Self { bytes, filled: start.len(), size }
+    }
+
     /// Room for what is missing, at most as much again as has arrived.
     fn spare(&mut self) -> &mut [u8] {
         let affordable = (self.filled * 2).max(CHUNK_BYTES);
@@ -41,6 +51,11 @@ impl LargeFrame {
 }
 
 impl FrameReader {
+    /// Offers a buffer for the next frame. New memory would have to be mapped and zeroed first.
+    pub(super) fn recycle(&mut self, buffer: Vec<u8>) {
+        self.recycled = buffer;
+    }
+
     /// Where the next received bytes go. Never empty.
     pub(super) fn spare(&mut self) -> &mut [u8] {
         match &mut self.large {
@@ -80,12 +95,13 @@ impl FrameReader {
         if size > FRAME_BYTES_MAX {
             return Err(FrameError::TooLarge { size, max: FRAME_BYTES_MAX });
         }
+        let recycled = std::mem::take(&mut self.recycled);
         if let Some(frame) = rest.get(..size) {
             let frame = frame.to_vec();
             self.start += PREFIX_BYTES + size;
             return Ok(Some(frame));
         }
-        self.large = Some(LargeFrame { bytes: rest.to_vec(), filled: rest.len(), size });
+        self.large = Some(LargeFrame::new(size, rest, recycled));
         (self.start, self.end) = (0, 0);
         Ok(None)
     }
@@ -112,6 +128,9 @@ mod tests {
         for step in [1, 7, 4096, 1 << 20] {
             let (mut reader, mut seen, mut rest) = (FrameReader::default(), Vec::new(), stream.as_slice());
             while !rest.is_empty() {
+                if step > 7 {
+                    reader.recycle(vec![0xee; 100_000]);
+                }
                 let spare = reader.spare();
                 let count = spare.len().min(step).min(rest.len());
                 spare[..count].copy_from_slice(&rest[..count]);

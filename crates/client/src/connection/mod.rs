@@ -6,6 +6,7 @@
 //! - Every request gets an answer or an error; none waits for ever.
 
 mod frames;
+mod request_frame;
 mod security;
 mod task;
 mod throttle;
@@ -22,6 +23,8 @@ use klamm_protocol::{ApiKey, IntoStatic, Request, Writer, frame};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
+pub(crate) use self::request_frame::Buffers;
+use self::request_frame::RequestFrame;
 pub(crate) use self::security::SecurityCache;
 use self::task::Outgoing;
 use self::throttle::Throttle;
@@ -156,18 +159,7 @@ impl Connection {
         version: i16,
         timeout: Duration,
     ) -> Result<Pending, RequestError> {
-        let frame = self.encode(request, version)?;
-        self.enqueue_frame(R::KEY, version, frame, timeout, true).await
-    }
-
-    /// Queues a request that the broker does not answer; the future ends when it is written.
-    pub(crate) async fn enqueue_unanswered<R: Request>(
-        &self,
-        request: &R,
-        version: i16,
-    ) -> Result<Pending, RequestError> {
-        let frame = self.encode(request, version)?;
-        self.enqueue_frame(R::KEY, version, frame, self.inner.timeout, false).await
+        self.enqueue_with(request, version, Some(timeout), Buffers::default()).await
     }
 
     /// `request.timeout.ms`.
@@ -175,24 +167,39 @@ impl Connection {
         self.inner.timeout
     }
 
-    fn encode<R: Request>(&self, request: &R, version: i16) -> Result<Vec<u8>, RequestError> {
-        let mut writer = Writer::new();
+    /// Queues a request with the caller's buffers. Without `response_within` the broker does not answer, and
+    /// the request is done when it is written.
+    pub(crate) async fn enqueue_with<R: Request>(
+        &self,
+        request: &R,
+        version: i16,
+        response_within: Option<Duration>,
+        buffers: Buffers,
+    ) -> Result<Pending, RequestError> {
+        let mut writer = Writer::appending_to(Vec::with_capacity(buffers.capacity));
         frame::encode_request(&mut writer, request, version, 0, Some(&self.inner.client_id))
             .map_err(|source| RequestError::Encode { broker: self.broker().clone(), api: R::KEY, source })?;
-        Ok(writer.into_bytes())
+        self.enqueue_frame(R::KEY, version, writer, response_within, buffers).await
     }
 
     async fn enqueue_frame(
         &self,
         api: ApiKey,
         version: i16,
-        frame: Vec<u8>,
-        timeout: Duration,
-        expects_response: bool,
+        writer: Writer,
+        response_within: Option<Duration>,
+        buffers: Buffers,
     ) -> Result<Pending, RequestError> {
         let (reply, answer) = oneshot::channel();
+        let timeout = response_within.unwrap_or(self.inner.timeout);
         let deadline = Instant::now() + timeout;
-        let sent = self.inner.requests.send(Outgoing { frame, reply, expects_response }).await;
+        let outgoing = Outgoing {
+            frame: RequestFrame::new(writer, buffers.external),
+            response_buffer: buffers.response,
+            reply,
+            expects_response: response_within.is_some(),
+        };
+        let sent = self.inner.requests.send(outgoing).await;
         sent.map_err(|_| RequestError::Disconnected { broker: self.broker().clone(), api })?;
         Ok(Pending { connection: self.clone(), api, version, timeout, deadline, answer })
     }

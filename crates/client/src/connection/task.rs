@@ -16,19 +16,19 @@ use klamm_net::peer::Link;
 use tokio::sync::{mpsc, oneshot};
 
 use super::frames::FrameReader;
+use super::request_frame::RequestFrame;
 
 /// A request on its way. `frame` is complete but for the correlation id.
 #[derive(Debug)]
 pub(super) struct Outgoing {
-    pub(super) frame: Vec<u8>,
+    pub(super) frame: RequestFrame,
+    pub(super) response_buffer: Vec<u8>,
     /// Where the response goes; a request without a response (produce with `acks=0`) is done when it is
     /// written.
     pub(super) reply: oneshot::Sender<Vec<u8>>,
     pub(super) expects_response: bool,
 }
 
-/// Position of the correlation id: behind size, API key and version.
-const CORRELATION_ID_AT: usize = 8;
 /// Requests on their way at once. What is sent on top waits in the channel.
 const IN_FLIGHT_MAX: usize = 64;
 
@@ -52,7 +52,8 @@ struct Task {
     written: usize,
     /// Whether `writing` waits for a new login.
     awaits_login: bool,
-    next_correlation_id: i32,
+    /// Of the request that was begun last.
+    correlation_id: i32,
     in_flight: VecDeque<InFlight>,
     reader: FrameReader,
     busy: bool,
@@ -71,7 +72,7 @@ pub(super) async fn run(
         writing: None,
         written: 0,
         awaits_login: false,
-        next_correlation_id: 0,
+        correlation_id: -1,
         in_flight: VecDeque::new(),
         reader: FrameReader::default(),
         busy: false,
@@ -125,8 +126,9 @@ impl Task {
             if let Some(request) = &self.writing {
                 let more = !self.requests.is_empty();
                 let stream = self.link.stream();
-                while self.written < request.frame.len() {
-                    self.written += ready!(stream.poll_write(cx, &request.frame[self.written..], more))?;
+                while let Some(part) = request.frame.after(self.written) {
+                    let more = more || request.frame.after(self.written + part.len()).is_some();
+                    self.written += ready!(stream.poll_write(cx, part, more))?;
                 }
                 // Reading goes on with a flush that is pending. A request without a response counts as sent
                 // only after it.
@@ -139,9 +141,8 @@ impl Task {
     }
 
     fn begin(&mut self, mut request: Outgoing) {
-        let id = self.next_correlation_id;
-        self.next_correlation_id = id.wrapping_add(1) & i32::MAX;
-        request.frame[CORRELATION_ID_AT..CORRELATION_ID_AT + 4].copy_from_slice(&id.to_be_bytes());
+        self.correlation_id = self.correlation_id.wrapping_add(1) & i32::MAX;
+        request.frame.set_correlation_id(self.correlation_id);
         (self.writing, self.written, self.busy) = (Some(request), 0, true);
         self.awaits_login = self.link.is_login_due();
     }
@@ -149,9 +150,8 @@ impl Task {
     fn finish_writing(&mut self) {
         let Some(request) = self.writing.take() else { return };
         if request.expects_response {
-            let id = &request.frame[CORRELATION_ID_AT..CORRELATION_ID_AT + 4];
-            let correlation_id = id.try_into().map_or(-1, i32::from_be_bytes);
-            self.in_flight.push_back(InFlight { correlation_id, reply: request.reply });
+            self.reader.recycle(request.response_buffer);
+            self.in_flight.push_back(InFlight { correlation_id: self.correlation_id, reply: request.reply });
         } else {
             // Nobody waiting any more is fine.
             let _ = request.reply.send(Vec::new());

@@ -17,7 +17,7 @@ use super::fetch_session::{FetchSession, PartitionFetch};
 use super::group::offsets::{GroupOffset, OffsetsError};
 use super::group_driver::{GroupDriver, GroupEvent};
 use super::positions::{Fetchable, Lookup};
-use super::{ConsumeError, Shared};
+use super::{ConsumeError, Shared, pattern};
 use crate::admin::{ListedOffset, Outcomes};
 use crate::clock::now_ms;
 use crate::cluster::{Metadata, Topics};
@@ -40,6 +40,7 @@ pub(super) enum Event {
         result: Result<Outcomes<TopicPartition, ListedOffset>, AdminError>,
     },
     Refreshed(Result<Arc<Metadata>, RequestError>),
+    TopicsListed(Result<Arc<Metadata>, RequestError>),
     Group(GroupEvent),
 }
 
@@ -47,6 +48,20 @@ pub(super) enum Event {
 struct Node {
     session: FetchSession,
     is_fetching: bool,
+    /// The latest responses. Once the application has dropped one's records, its buffer serves another.
+    frames: [Arc<Vec<u8>>; 2],
+}
+
+impl Node {
+    fn take_unused_buffer(&mut self) -> Vec<u8> {
+        let mut unused = self.frames.iter_mut().filter_map(Arc::get_mut);
+        unused.find(|buffer| !buffer.is_empty()).map(std::mem::take).unwrap_or_default()
+    }
+
+    fn keep(&mut self, frame: &Arc<Vec<u8>>) {
+        self.frames.rotate_left(1);
+        self.frames[1] = Arc::clone(frame);
+    }
 }
 
 struct Driver {
@@ -100,7 +115,8 @@ impl Driver {
         self.wants_refresh |= self.shared.cluster.is_stale();
         let refresh_at = self.refresh(now);
         let positions_at = self.shared.state.lock().positions.next_ms(now);
-        [group_at, refresh_at, positions_at].into_iter().flatten().min()
+        let pattern_at = pattern::act(&self.shared, &mut self.events, now);
+        [pattern_at, group_at, refresh_at, positions_at].into_iter().flatten().min()
     }
 
     async fn wait(&mut self, wake_at: Option<i64>, now: i64) {
@@ -212,10 +228,11 @@ impl Driver {
         let entry = self.nodes.entry(node).or_default();
         entry.is_fetching = true;
         let session = entry.session.request(wanted);
+        let buffer = entry.take_unused_buffer();
         let shared = Arc::clone(&self.shared);
         self.events.spawn(async move {
             let result = match shared.cluster.broker_for_fetches(node).await {
-                Ok(connection) => fetch::fetch(&connection, &shared.config, session).await,
+                Ok(connection) => fetch::fetch(&connection, &shared.config, session, buffer).await,
                 Err(error) => Err(error.into()),
             };
             Event::Fetched { node, asked, result }
@@ -242,7 +259,7 @@ impl Driver {
         topics.sort();
         topics.dedup();
         let shared = Arc::clone(&self.shared);
-        let auto_create = self.shared.config.allow_auto_create_topics;
+        let auto_create = self.shared.creates_topics();
         self.events.spawn(async move {
             Event::Refreshed(shared.cluster.refresh(Topics::Named(&topics), auto_create).await)
         });
@@ -260,19 +277,27 @@ impl Driver {
                     group.handle(&self.shared, event, now);
                 }
             }
+            Event::TopicsListed(result) => {
+                pattern::listed(&self.shared, result.as_deref().ok());
+                self.refreshed(result);
+            }
             Event::Refreshed(result) => {
                 self.is_refreshing = false;
-                match (result, &mut self.group) {
-                    (Ok(metadata), Some(group)) => group.metadata_changed(&metadata),
-                    (Ok(_), None) => {}
-                    (Err(error), _) => {
-                        tracing::debug!(%error, "metadata not refreshed");
-                        self.wants_refresh = true;
-                        // Every retry is refused again, so the notices must not pile up.
-                        if error.is_authentication() && self.shared.state.lock().notices.is_empty() {
-                            self.report(error.into());
-                        }
-                    }
+                self.refreshed(result);
+            }
+        }
+    }
+
+    fn refreshed(&mut self, result: Result<Arc<Metadata>, RequestError>) {
+        match (result, &mut self.group) {
+            (Ok(metadata), Some(group)) => group.metadata_changed(&metadata),
+            (Ok(_), None) => {}
+            (Err(error), _) => {
+                tracing::debug!(%error, "metadata not refreshed");
+                self.wants_refresh = true;
+                // Every retry is refused again, so the notices must not pile up.
+                if error.is_authentication() && self.shared.state.lock().notices.is_empty() {
+                    self.report(error.into());
                 }
             }
         }
@@ -290,6 +315,7 @@ impl Driver {
         node.is_fetching = false;
         match read {
             Ok(answer) if node.session.answered(answer.code, answer.session_id) => {
+                node.keep(&answer.frame);
                 self.take_in(asked, answer, now);
             }
             Ok(answer) => {

@@ -16,7 +16,7 @@ use super::positions::{Content, EpochEnd, Fetchable, PartitionData};
 use super::records::CorruptBatch;
 use crate::cluster::Metadata;
 use crate::config::{ConsumerConfig, IsolationLevel};
-use crate::connection::{self, Connection, Response};
+use crate::connection::{self, Buffers, Connection, Response};
 use crate::{RequestError, TopicPartition};
 
 /// Since version 13 a fetch names topics by their id.
@@ -26,6 +26,7 @@ const FIRST_VERSION_WITH_FETCHED_EPOCHS: i16 = 12;
 
 /// An answer, sorted by partition.
 pub(super) struct FetchAnswer {
+    pub(super) frame: Arc<Vec<u8>>,
     pub(super) code: ErrorCode,
     pub(super) session_id: i32,
     pub(super) partitions: Vec<(TopicPartition, PartitionAnswer)>,
@@ -48,13 +49,19 @@ pub(super) async fn fetch(
     connection: &Connection,
     config: &ConsumerConfig,
     session: SessionFetch,
+    response_buffer: Vec<u8>,
 ) -> Result<Response, RequestError> {
     let newest = connection.version_of(ApiKey::Fetch)?;
     let ids = session.changed.values().map(|fetch| fetch.topic_id);
     let ids_known = ids.chain(session.forgotten.iter().map(|(_, id)| *id)).all(|id| !id.is_zero());
     let version = if ids_known { newest } else { newest.min(FIRST_VERSION_WITH_IDS - 1) };
     let timeout = connection.timeout() + std::time::Duration::from_millis(config.fetch_max_wait_ms as u64);
-    connection.enqueue(&request(config, session, version), version, timeout).await?.response().await
+    let buffers = Buffers { response: response_buffer, ..Buffers::default() };
+    connection
+        .enqueue_with(&request(config, session, version), version, Some(timeout), buffers)
+        .await?
+        .response()
+        .await
 }
 
 fn request(config: &ConsumerConfig, session: SessionFetch, version: i16) -> FetchRequest<'static> {
@@ -128,7 +135,12 @@ pub(super) fn read(
             }
         }
     }
-    Ok(FetchAnswer { code: decoded.error_code, session_id: decoded.session_id, partitions })
+    Ok(FetchAnswer {
+        frame: Arc::clone(&frame),
+        code: decoded.error_code,
+        session_id: decoded.session_id,
+        partitions,
+    })
 }
 
 fn partition_answer(

@@ -445,7 +445,7 @@ fn joined(response: JoinGroupResponse<'static>) -> Joined {
 
 async fn count_partitions(shared: &Shared, topics: Vec<String>) -> BTreeMap<String, i32> {
     let names: Vec<Arc<str>> = topics.iter().map(|topic| Arc::from(topic.as_str())).collect();
-    let auto_create = shared.config.allow_auto_create_topics;
+    let auto_create = shared.creates_topics();
     let refreshed = shared
         .cluster
         .retrying(shared.cluster.api_deadline(), RequestError::is_retriable, || {

@@ -12,9 +12,11 @@ mod fetch_session;
 pub(crate) mod group;
 mod group_driver;
 mod group_heartbeat;
+mod pattern;
 mod positions;
 mod records;
 pub(crate) mod share;
+mod stream;
 pub(crate) mod streams;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -31,9 +33,11 @@ use tokio::task::JoinHandle;
 pub use self::commit::CommitError;
 pub use self::group::offsets::GroupMetadata;
 use self::group::offsets::{Committer, GroupOffset};
+use self::pattern::Pattern;
 pub use self::positions::StartAt;
 use self::positions::{Delivery, Limits, Positions};
-pub use self::records::{CorruptBatch, Iter, Records};
+pub use self::records::{ConsumerRecord, CorruptBatch, Iter, Records};
+pub use self::stream::RecordStream;
 use crate::admin::{ListedOffset, OffsetSpec, Outcomes};
 use crate::clock::now_ms;
 use crate::cluster::{Cluster, Topic};
@@ -132,6 +136,8 @@ struct State {
     positions: Positions,
     /// What the group is to be told: the topics subscribed to.
     topics: Vec<String>,
+    /// The pattern that `topics` follows.
+    pattern: Option<Pattern>,
     /// The group is to be left first: the application has given up what it had from it.
     has_unsubscribed: bool,
     notices: VecDeque<Result<Event, ConsumeError>>,
@@ -165,9 +171,18 @@ impl State {
         })
     }
 
+    /// Drops partitions that were assigned by hand.
+    fn begin_subscription(&mut self) {
+        if self.topics.is_empty() {
+            self.remove_all();
+        }
+        self.last_poll_ms = now_ms();
+    }
+
     fn unsubscribe(&mut self) {
         self.has_unsubscribed |= !self.topics.is_empty();
         self.topics.clear();
+        self.pattern = None;
     }
 
     fn remove_all(&mut self) {
@@ -187,6 +202,26 @@ struct Shared {
     /// There may be something to deliver.
     ready: Notify,
     is_closing: AtomicBool,
+}
+
+impl Shared {
+    /// The application asks for more, so it is done with earlier records and with a revocation.
+    fn note_poll(&self, state: &mut State) {
+        state.last_poll_ms = now_ms();
+        state.positions.note_processed();
+        let is_done = state.revocation == Revocation::Taken;
+        if is_done {
+            state.revocation = Revocation::Done;
+        }
+        if is_done || state.has_timed_out {
+            self.wake.notify_one();
+        }
+    }
+
+    /// A topic that matched a pattern must not be created again after its deletion.
+    fn creates_topics(&self) -> bool {
+        self.config.allow_auto_create_topics && self.state.lock().pattern.is_none()
+    }
 }
 
 /// A consumer. Fetches ahead in the background; [`Consumer::next`] hands out what has come.
@@ -210,6 +245,7 @@ impl Consumer {
             state: Mutex::new(State {
                 positions,
                 topics: Vec::new(),
+                pattern: None,
                 has_unsubscribed: false,
                 notices: VecDeque::new(),
                 revocation: Revocation::None,
@@ -233,20 +269,23 @@ impl Consumer {
     /// Reads these topics as a member of the group: the group says which of their partitions. Takes the place
     /// of an earlier subscription or assignment. No topics at all are the same as [`Consumer::unsubscribe`].
     pub fn subscribe<S: AsRef<str>>(&self, topics: impl IntoIterator<Item = S>) -> Result<(), ConsumeError> {
-        if self.shared.config.group_id.is_none() {
-            return Err(ConsumeError::NoGroup);
-        }
+        let group = self.shared.config.group_id.as_deref().ok_or(ConsumeError::NoGroup)?;
         let topics: Vec<String> = topics.into_iter().map(|topic| topic.as_ref().to_owned()).collect();
         if topics.is_empty() {
             self.unsubscribe();
             return Ok(());
         }
-        let mut state = self.shared.state.lock();
-        if state.topics.is_empty() {
-            state.remove_all();
+        // librdkafka takes such a name for a regular expression. Here it would silently match nothing.
+        if let Some(topic) = topics.iter().find(|topic| topic.starts_with('^')) {
+            tracing::warn!("{topic} is not a topic's name; use Consumer::subscribe_matching for patterns");
+            return Err(ConsumeError::Group {
+                group: group.to_owned(),
+                code: ErrorCode::INVALID_TOPIC_EXCEPTION,
+            });
         }
-        state.topics = topics;
-        state.last_poll_ms = now_ms();
+        let mut state = self.shared.state.lock();
+        state.begin_subscription();
+        (state.topics, state.pattern) = (topics, None);
         drop(state);
         self.shared.wake.notify_one();
         Ok(())
@@ -311,15 +350,7 @@ impl Consumer {
     fn begin_poll(&self) -> Polling {
         let mut state = self.shared.state.lock();
         state.is_polling = true;
-        state.last_poll_ms = now_ms();
-        state.positions.note_processed();
-        let is_done = state.revocation == Revocation::Taken;
-        if is_done {
-            state.revocation = Revocation::Done;
-        }
-        if is_done || state.has_timed_out {
-            self.shared.wake.notify_one();
-        }
+        self.shared.note_poll(&mut state);
         Polling(Arc::clone(&self.shared))
     }
 
@@ -347,6 +378,7 @@ impl Consumer {
         match delivery {
             Delivery::End { partition, offset } => Ok(Event::EndOfPartition { partition, offset }),
             Delivery::Failed(error) => Err(error),
+            Delivery::Rest(unread) => Ok(Event::Records(unread.into_records())),
             Delivery::Batch { partition, frame, range, from_offset } => {
                 let read = Records::read(partition.clone(), &frame, range, from_offset);
                 read.map(Event::Records).map_err(|source| {

@@ -13,6 +13,7 @@
 //! - An answer is taken only by the state that asked for it: every seek makes a new `version`.
 //! - `buffered_bytes` of all partitions together is what the buffer holds.
 
+mod by_record;
 mod divergence;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -24,6 +25,7 @@ use crate::TopicPartition;
 use crate::admin::{ListedOffset, OffsetSpec};
 use crate::config::AutoOffsetReset;
 use crate::consumer::group::offsets::GroupOffset;
+use crate::consumer::records::Unread;
 use crate::consumer::{ConsumeError, CorruptBatch};
 
 /// Where to start reading a partition.
@@ -54,6 +56,8 @@ pub(super) struct Fetched {
 pub(super) enum Content {
     /// A batch in a response's frame, and the offset behind it.
     Batch { frame: Arc<Vec<u8>>, range: Range<usize>, next_offset: i64, leader_epoch: i32 },
+    /// The rest of a batch that the application takes record by record.
+    Rest(Unread),
     /// Nothing to deliver up to this offset: control batches, aborted records.
     Skip { next_offset: i64, leader_epoch: i32 },
     /// The end of the partition.
@@ -79,6 +83,7 @@ pub(super) struct PartitionData {
 #[derive(Debug, Clone)]
 pub(super) enum Delivery {
     Batch { partition: TopicPartition, frame: Arc<Vec<u8>>, range: Range<usize>, from_offset: i64 },
+    Rest(Unread),
     End { partition: TopicPartition, offset: i64 },
     Failed(ConsumeError),
 }
@@ -201,6 +206,8 @@ pub(super) struct Positions {
     /// Partitions whose position has moved since the application last asked for more.
     unprocessed: Vec<TopicPartition>,
     has_work: bool,
+    /// Only offsets that the application has stored count as processed.
+    pub(super) is_store_manual: bool,
 }
 
 impl Positions {
@@ -213,6 +220,7 @@ impl Positions {
             limits,
             unprocessed: Vec::new(),
             has_work: false,
+            is_store_manual: false,
         }
     }
 
@@ -448,7 +456,7 @@ impl Positions {
 
     /// The application asks for more: what it has been given is processed.
     pub(super) fn note_processed(&mut self) {
-        for partition in self.unprocessed.drain(..) {
+        for partition in self.unprocessed.drain(..).filter(|_| !self.is_store_manual) {
             if let Some(state) = self.states.get_mut(&partition) {
                 state.processed = state.position;
             }
@@ -478,6 +486,7 @@ impl Positions {
             }
             match fetched.content {
                 Content::Skip { .. } => {}
+                Content::Rest(unread) => return Some(Delivery::Rest(unread)),
                 Content::End { offset } => {
                     return Some(Delivery::End { partition: fetched.partition, offset });
                 }
@@ -506,6 +515,7 @@ impl Positions {
 
     /// What to commit: of everything delivered, or only of what has been processed for sure.
     pub(super) fn to_commit(&self, only_processed: bool) -> BTreeMap<TopicPartition, GroupOffset> {
+        let only_processed = only_processed || self.is_store_manual;
         let offset = |state: &State| if only_processed { state.processed } else { state.position };
         let changed =
             self.states.iter().filter(|(_, state)| offset(state) >= 0 && offset(state) != state.committed);
@@ -545,6 +555,7 @@ impl Positions {
 fn next_offset(content: &Content) -> i64 {
     match content {
         Content::Batch { next_offset, .. } | Content::Skip { next_offset, .. } => *next_offset,
+        Content::Rest(unread) => unread.batch().next_offset(),
         Content::End { offset } => *offset,
         Content::Failed(_) | Content::Restart(_) => UNKNOWN,
     }
@@ -554,7 +565,7 @@ fn next_offset(content: &Content) -> i64 {
 fn leader_epoch(content: &Content) -> Option<i32> {
     match content {
         Content::Batch { leader_epoch, .. } | Content::Skip { leader_epoch, .. } => Some(*leader_epoch),
-        Content::End { .. } | Content::Failed(_) | Content::Restart(_) => None,
+        Content::Rest(_) | Content::End { .. } | Content::Failed(_) | Content::Restart(_) => None,
     }
 }
 

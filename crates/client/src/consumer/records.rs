@@ -1,5 +1,7 @@
 //! Consumed records: one record batch at a time, with its records as views.
 
+mod single;
+
 use std::borrow::Cow;
 use std::fmt;
 use std::ops::Range;
@@ -10,6 +12,8 @@ use klamm_records::{
     RecordIter,
 };
 
+pub use self::single::ConsumerRecord;
+pub(super) use self::single::Unread;
 use crate::TopicPartition;
 
 /// The records of one batch. The batch is kept as it came; records borrow from it.

@@ -140,6 +140,8 @@ pub(crate) struct Accumulator {
     /// Where a transactional producer is; `None` for others.
     phase: Option<Phase>,
     seed: u64,
+    /// Returns the partition of a key among so many.
+    pub(crate) partitioner: fn(&[u8], i32) -> i32,
 }
 
 impl Accumulator {
@@ -158,6 +160,7 @@ impl Accumulator {
             identity: None,
             phase: limits.transactional.then_some(Phase::Uninitialized),
             seed,
+            partitioner: partition_for_key,
         }
     }
 
@@ -241,7 +244,7 @@ impl Accumulator {
         let sticky = partition.is_none() && (record.key.is_none() || self.limits.ignore_keys);
         let partition = match (partition, record.key) {
             (Some(partition), _) => partition,
-            (None, Some(key)) if !sticky => partition_for_key(key, count),
+            (None, Some(key)) if !sticky => (self.partitioner)(key, count),
             (None, _) => topic.sticky.current(),
         };
         let index = usize::try_from(partition).ok().and_then(|p| topic.queues.get(p).copied());

@@ -7,6 +7,9 @@ use klamm_records::{BatchBuilder, BatchHeader, Codec, DecompressLimits, NewRecor
 use super::delivery::{BatchAck, BatchOutcome, Delivery, DeliveryError};
 use super::sequence::Sequence;
 
+/// From this size on, two more system calls cost less than copying a batch into its request.
+const EXTERNAL_BYTES_MIN: usize = 48 * 1024;
+
 /// Records of one partition that travel and succeed or fail together.
 #[derive(Debug)]
 pub(crate) struct Batch {
@@ -34,7 +37,7 @@ pub(crate) struct Batch {
 #[derive(Debug)]
 enum Content {
     Open(BatchBuilder),
-    Sealed { bytes: Vec<u8>, stamped: Option<Sequence> },
+    Sealed { bytes: Arc<Vec<u8>>, stamped: Option<Sequence> },
 }
 
 impl Batch {
@@ -130,14 +133,14 @@ impl Batch {
     pub(crate) fn seal(&mut self, codec: Codec, is_transactional: bool) {
         let sequence = self.sequence;
         let content =
-            std::mem::replace(&mut self.content, Content::Sealed { bytes: Vec::new(), stamped: None });
+            std::mem::replace(&mut self.content, Content::Sealed { bytes: Arc::default(), stamped: None });
         let (id, epoch, first) = numbers(sequence);
         let bytes = match content {
             Content::Open(builder) => {
-                builder.codec(codec).producer(id, epoch, first).transactional(is_transactional).build()
+                builder.codec(codec).producer(id, epoch, first).transactional(is_transactional).build().into()
             }
             Content::Sealed { bytes, stamped } if stamped == sequence => bytes,
-            Content::Sealed { bytes, .. } => stamp(bytes, sequence),
+            Content::Sealed { bytes, .. } => Arc::new(stamp(Arc::unwrap_or_clone(bytes), sequence)),
         };
         self.content = Content::Sealed { bytes, stamped: sequence };
     }
@@ -147,6 +150,14 @@ impl Batch {
         match &self.content {
             Content::Open(_) => &[],
             Content::Sealed { bytes, .. } => bytes,
+        }
+    }
+
+    /// Returns the sealed bytes if they are to be written from their own buffer.
+    pub(crate) fn external(&self) -> Option<&Arc<Vec<u8>>> {
+        match &self.content {
+            Content::Sealed { bytes, .. } if bytes.len() >= EXTERNAL_BYTES_MIN => Some(bytes),
+            _ => None,
         }
     }
 

@@ -7,7 +7,7 @@ impl Producer {
     ///
     /// Drop the producer afterwards: pending deliveries and flushes may never complete.
     pub fn discard(&self) {
-        if let Some(sender) = &self.sender {
+        if let Some(sender) = &self.sender.task {
             sender.abort();
         }
     }

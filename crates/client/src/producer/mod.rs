@@ -7,10 +7,12 @@ mod accumulator;
 mod batch;
 mod delivery;
 mod discard;
+mod owned;
 mod partitioner;
 mod phase;
 mod sender;
 mod sequence;
+mod sink;
 mod transactions;
 
 use std::fmt;
@@ -29,7 +31,9 @@ use tokio::time::Instant;
 
 use self::accumulator::{Accumulator, AppendError, Appended, Limits};
 pub use self::delivery::{Delivered, Delivery, DeliveryError};
-pub use self::partitioner::{murmur2, partition_for_key};
+pub use self::owned::OwnedRecord;
+pub use self::partitioner::{crc32_partition_for_key, murmur2, partition_for_key};
+pub use self::sink::{ProduceError, ProducerSink};
 pub use self::transactions::TransactionError;
 use self::transactions::Transactions;
 use crate::admin::Admin;
@@ -162,11 +166,18 @@ struct Shared {
 
 /// A producer. Sends from any number of tasks; records of one partition keep the order of `send`.
 ///
-/// Dropping it lets go of what was accepted in the background, as long as the runtime lives;
-/// [`Producer::close`] waits for that.
+/// Clones share batches, connections and the transaction. After the last one is dropped, accepted records are
+/// still sent as long as the runtime lives; [`Producer::close`] waits for that.
+#[derive(Clone)]
 pub struct Producer {
     shared: Arc<Shared>,
-    sender: Option<JoinHandle<()>>,
+    sender: Arc<SenderGuard>,
+}
+
+/// Tells the sender's task to finish when the last clone of the producer is dropped.
+struct SenderGuard {
+    shared: Arc<Shared>,
+    task: Option<JoinHandle<()>>,
 }
 
 impl Producer {
@@ -188,8 +199,15 @@ impl Producer {
             settled: Notify::new(),
             is_closing: AtomicBool::new(false),
         });
-        let sender = tokio::spawn(sender::run(Arc::clone(&shared)));
-        Ok(Self { shared, sender: Some(sender) })
+        let task = Some(tokio::spawn(sender::run(Arc::clone(&shared))));
+        Ok(Self { sender: Arc::new(SenderGuard { shared: Arc::clone(&shared), task }), shared })
+    }
+
+    /// Replaces [`partition_for_key`], also in clones. The function gets a key and the number of partitions.
+    #[must_use]
+    pub fn with_partitioner(self, partitioner: fn(&[u8], i32) -> i32) -> Self {
+        self.shared.accumulator.lock().partitioner = partitioner;
+        self
     }
 
     /// Accepts a record. Waits for the topic's metadata when it is new, and for room when `buffer.memory` is
@@ -308,19 +326,17 @@ impl Producer {
         self.shared.flush().await;
     }
 
-    /// Flushes and ends the producer. Returns when its task has ended.
-    pub async fn close(mut self) {
+    /// Flushes. If this is the last clone, it also ends the producer and waits until its task has ended.
+    pub async fn close(self) {
         self.flush().await;
-        self.shared.is_closing.store(true, Ordering::Release);
-        self.shared.wake.notify_one();
-        if let Some(sender) = self.sender.take() {
+        if let Some(task) = Arc::into_inner(self.sender).and_then(|mut sender| sender.task.take()) {
             // It ends by itself; that it might have panicked is no news to the caller.
-            let _ = sender.await;
+            let _ = task.await;
         }
     }
 }
 
-impl Drop for Producer {
+impl Drop for SenderGuard {
     fn drop(&mut self) {
         self.shared.accumulator.lock().begin_flush();
         self.shared.is_closing.store(true, Ordering::Release);

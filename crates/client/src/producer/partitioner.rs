@@ -33,6 +33,15 @@ pub fn partition_for_key(key: &[u8], partition_count: i32) -> i32 {
     (murmur2(key) & i32::MAX) % partition_count
 }
 
+/// Returns the partition that librdkafka gives a key by default, for
+/// [`Producer::with_partitioner`](crate::Producer::with_partitioner).
+pub fn crc32_partition_for_key(key: &[u8], partition_count: i32) -> i32 {
+    const POLYNOMIAL: u32 = 0xedb8_8320;
+    let shift = |crc: u32, _| (crc >> 1) ^ (POLYNOMIAL * (crc & 1));
+    let crc = !key.iter().fold(u32::MAX, |crc, byte| (0..8).fold(crc ^ u32::from(*byte), shift));
+    (crc % partition_count.unsigned_abs()) as i32
+}
+
 /// The sticky choice for records without a key, one for each topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct StickyPartition {

@@ -22,7 +22,7 @@ use super::transactions::{TransactionError, Transactions};
 use crate::clock::now_ms;
 use crate::cluster::{Cluster, Metadata, Topics, asks_for_refresh};
 use crate::config::Acks;
-use crate::connection::{Connection, Pending};
+use crate::connection::{Buffers, Connection, Pending};
 use crate::error::{ConnectError, RequestError};
 
 /// Since version 13 a produce request names topics by their id.
@@ -126,6 +126,10 @@ impl Sender {
         }
         self.wants_refresh |= drained.leader_unknown || self.shared.cluster.is_stale();
         let refresh_at = self.refresh(now);
+        if !drained.by_node.is_empty() && drained.next_ms.is_some() {
+            // A drain takes one batch of each partition. The next need not wait for this one's response.
+            self.shared.wake.notify_one();
+        }
         for (node, batches) in drained.by_node {
             self.send(node, batches).await;
         }
@@ -190,6 +194,8 @@ impl Sender {
     }
 
     async fn send(&mut self, id: i32, mut batches: Vec<Batch>) {
+        // The request lists batches by topic, and its external batches must have the same order.
+        batches.sort_by(|a, b| a.topic.cmp(&b.topic));
         let codec = self.shared.config.codec();
         let is_transactional = self.shared.transactions.is_some();
         batches.iter_mut().for_each(|batch| batch.seal(codec, is_transactional));
@@ -235,10 +241,8 @@ impl Sender {
         let adds = self.shared.transactions.as_ref().is_none_or(Transactions::adds_partitions);
         let newest = if adds { newest } else { newest.min(FIRST_VERSION_THAT_ADDS - 1) };
         let version = if ids_known { newest } else { newest.min(FIRST_VERSION_WITH_IDS - 1) };
-        match self.shared.config.acks {
-            Acks::None => connection.enqueue_unanswered(&request, version).await,
-            _ => connection.enqueue(&request, version, connection.timeout()).await,
-        }
+        let response_within = (self.shared.config.acks != Acks::None).then(|| connection.timeout());
+        connection.enqueue_with(&request, version, response_within, buffers(batches)).await
     }
 
     fn request<'b>(&self, batches: &'b [Batch], metadata: &Metadata) -> ProduceRequest<'b> {
@@ -246,7 +250,10 @@ impl Sender {
         for batch in batches {
             topics.entry(&batch.topic).or_default().push(PartitionProduceData {
                 index: batch.partition,
-                records: Some(Records::Bytes(batch.bytes().into())),
+                records: Some(match batch.external() {
+                    Some(bytes) => Records::External(bytes.len()),
+                    None => Records::Bytes(batch.bytes().into()),
+                }),
             });
         }
         let topic_data = topics.into_iter().map(|(name, partition_data)| TopicProduceData {
@@ -347,6 +354,16 @@ impl Sender {
                 None => Answer::Lost { reason: "the broker's answer leaves the partition out".to_owned() },
             },
         }
+    }
+}
+
+fn buffers(batches: &[Batch]) -> Buffers {
+    const FIELDS_BYTES: usize = 128;
+    let inline: usize = batches.iter().filter(|batch| batch.external().is_none()).map(Batch::size).sum();
+    Buffers {
+        capacity: inline + FIELDS_BYTES * (batches.len() + 1),
+        external: batches.iter().filter_map(Batch::external).cloned().collect(),
+        ..Buffers::default()
     }
 }
 

@@ -1,0 +1,48 @@
+//! Positions inside a batch, for applications that take one record at a time.
+//!
+//! The rest of a batch goes back to the front of the buffer, so commits, seeks, pauses and rebalances treat
+//! it like any other prefetched records.
+
+use super::{Content, Fetched, Positions};
+use crate::consumer::records::Unread;
+use crate::{ConsumerRecord, TopicPartition};
+
+impl Positions {
+    /// Takes back the unread records of the batch that `next` has just delivered.
+    pub(crate) fn put_back(&mut self, unread: Unread) {
+        let partition = unread.batch().partition().clone();
+        if let (Some(state), Some(offset)) = (self.states.get_mut(&partition), unread.offset()) {
+            state.position = offset;
+            self.buffer.push_front(Fetched {
+                partition,
+                version: state.version,
+                content: Content::Rest(unread),
+            });
+        }
+    }
+
+    /// Takes a record of the batch that was put back; `None` if it is used up or paused.
+    pub(crate) fn next_record(&mut self) -> Option<ConsumerRecord> {
+        let Fetched { partition, content: Content::Rest(unread), .. } = self.buffer.front_mut()? else {
+            return None;
+        };
+        let state = self.states.get_mut(partition).filter(|state| !state.is_paused)?;
+        let record = unread.take()?;
+        state.position = unread.offset().unwrap_or(unread.batch().next_offset());
+        self.unprocessed.push(partition.clone());
+        if unread.offset().is_none() {
+            self.buffer.pop_front();
+        }
+        Some(record)
+    }
+
+    /// Marks everything before `offset` as processed. False if the partition is not assigned.
+    pub(crate) fn store(&mut self, partition: &TopicPartition, offset: i64) -> bool {
+        let Some(state) = self.states.get_mut(partition) else { return false };
+        // An offset beyond the position was delivered before a seek or a rebalance, and will be again.
+        if offset <= state.position {
+            state.processed = state.processed.max(offset);
+        }
+        true
+    }
+}

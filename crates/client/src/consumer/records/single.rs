@@ -1,0 +1,129 @@
+//! Consumed records one by one. Each shares its batch, so none is copied.
+
+use std::fmt;
+use std::ops::Range;
+use std::sync::Arc;
+
+use klamm_protocol::Reader;
+use klamm_records::{BatchHeader, Headers, Record, RecordError, RecordIter};
+
+use super::Records;
+use crate::TopicPartition;
+
+/// One consumed record. It is cheap to clone and can move to another task.
+///
+/// It keeps the whole fetch response in memory, so copy the parts that you keep for long.
+#[derive(Clone)]
+pub struct ConsumerRecord {
+    batch: Arc<Records>,
+    span: Span,
+}
+
+/// A checked record's offset, and its place in the batch's body.
+#[derive(Debug, Clone)]
+struct Span {
+    offset: i64,
+    bytes: Range<usize>,
+}
+
+impl ConsumerRecord {
+    /// Returns the topic's name.
+    pub fn topic(&self) -> &str {
+        &self.batch.partition.topic
+    }
+
+    /// Returns the partition's index.
+    pub fn partition(&self) -> i32 {
+        self.batch.partition.partition
+    }
+
+    /// Returns topic and partition.
+    pub fn topic_partition(&self) -> &TopicPartition {
+        &self.batch.partition
+    }
+
+    /// Returns the offset.
+    pub fn offset(&self) -> i64 {
+        self.span.offset
+    }
+
+    /// Returns the timestamp in milliseconds since 1970.
+    pub fn timestamp_ms(&self) -> i64 {
+        self.as_record().timestamp
+    }
+
+    /// Returns the key; `None` if the record has none.
+    pub fn key(&self) -> Option<&[u8]> {
+        self.as_record().key
+    }
+
+    /// Returns the value; `None` for a tombstone.
+    pub fn value(&self) -> Option<&[u8]> {
+        self.as_record().value
+    }
+
+    /// Returns the headers, in order.
+    pub fn headers(&self) -> Headers<'_> {
+        self.as_record().headers
+    }
+
+    /// Returns the epoch of the leader that wrote the record; `None` in formats before v2.
+    pub fn leader_epoch(&self) -> Option<i32> {
+        Some(self.batch.header.partition_leader_epoch).filter(|epoch| *epoch >= 0)
+    }
+
+    /// Returns all fields at once.
+    pub fn as_record(&self) -> Record<'_> {
+        let header = BatchHeader { count: 1, ..self.batch.header };
+        let mut alone = RecordIter::new(&header, &self.batch.body()[self.span.bytes.clone()]);
+        alone.next().and_then(Result::ok).expect("the record was checked with its batch")
+    }
+}
+
+impl fmt::Debug for ConsumerRecord {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "ConsumerRecord({} at offset {})", self.batch.partition, self.offset())
+    }
+}
+
+/// The records of a batch that the application has not taken yet.
+#[derive(Debug, Clone)]
+pub(crate) struct Unread {
+    batch: Arc<Records>,
+    spans: std::vec::IntoIter<Span>,
+}
+
+impl Unread {
+    /// Checks all records of a batch, and finds the wanted ones.
+    pub(crate) fn new(batch: Records) -> Result<Self, RecordError> {
+        let (body, mut spans, mut start) = (batch.body(), Vec::new(), 0);
+        for record in RecordIter::new(&batch.header, body) {
+            let offset = record?.offset;
+            let mut prefix = Reader::new(&body[start..]);
+            let end = start + prefix.varint().map_err(|_| RecordError::Ended)? as usize + prefix.position();
+            if offset >= batch.from_offset {
+                spans.push(Span { offset, bytes: start..end });
+            }
+            start = end;
+        }
+        Ok(Self { batch: Arc::new(batch), spans: spans.into_iter() })
+    }
+
+    pub(crate) fn take(&mut self) -> Option<ConsumerRecord> {
+        Some(ConsumerRecord { span: self.spans.next()?, batch: Arc::clone(&self.batch) })
+    }
+
+    /// Returns the offset of the next record; `None` if all are taken.
+    pub(crate) fn offset(&self) -> Option<i64> {
+        self.spans.as_slice().first().map(|span| span.offset)
+    }
+
+    pub(crate) fn batch(&self) -> &Records {
+        &self.batch
+    }
+
+    pub(crate) fn into_records(self) -> Records {
+        let from_offset = self.offset().unwrap_or(self.batch.next_offset());
+        Records { from_offset, ..Arc::unwrap_or_clone(self.batch) }
+    }
+}

@@ -1,0 +1,186 @@
+//! The consumer record by record, and as a [`Stream`].
+//!
+//! The position moves with each record, so a commit never covers a record that was not returned.
+
+use std::fmt;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use futures_core::future::BoxFuture;
+use futures_core::{FusedStream, Stream};
+
+use super::positions::{Delivery, Positions};
+use super::records::Unread;
+use super::{CommitError, ConsumeError, Consumer, ConsumerRecord, Event, Records, Revocation, Shared};
+use crate::{ErrorCode, GroupOffset};
+
+type Received = Result<ConsumerRecord, ConsumeError>;
+
+/// The results of [`Consumer::recv`] as a [`Stream`] that never ends. `C` is a consumer or a reference to one.
+#[must_use = "a stream does nothing until it is polled"]
+pub struct RecordStream<C> {
+    consumer: C,
+    shared: Arc<Shared>,
+    waiting: Option<BoxFuture<'static, Received>>,
+}
+
+impl Consumer {
+    /// Waits for the next record. Earlier records then count as processed for `enable.auto.commit`.
+    ///
+    /// Rebalances and ends of partitions are not reported. Use [`Consumer::next`] to see them, which a
+    /// transactional application must.
+    ///
+    /// Cancel safe: nothing is lost when the future is dropped.
+    pub async fn recv(&self) -> Result<ConsumerRecord, ConsumeError> {
+        tokio::task::consume_budget().await;
+        match self.shared.take_record() {
+            Some(received) => received,
+            None => Arc::clone(&self.shared).wait_for_record().await,
+        }
+    }
+
+    /// Returns the records as a stream. The consumer can still commit, seek and pause meanwhile.
+    pub fn stream(&self) -> RecordStream<&Self> {
+        RecordStream { shared: Arc::clone(&self.shared), consumer: self, waiting: None }
+    }
+
+    /// Returns a stream of records that owns the consumer.
+    pub fn into_stream(self) -> RecordStream<Self> {
+        RecordStream { shared: Arc::clone(&self.shared), consumer: self, waiting: None }
+    }
+
+    /// Limits automatic commits, [`Consumer::commit`] and [`Consumer::close`] to the records that were passed
+    /// to [`Consumer::store_offset`]. This is librdkafka's `enable.auto.offset.store=false`.
+    #[must_use]
+    pub fn with_manual_offset_store(self) -> Self {
+        self.shared.state.lock().positions.is_store_manual = true;
+        self
+    }
+
+    /// Marks a record and all earlier ones of its partition as processed, for the next commit. Returns false
+    /// if the partition is no longer assigned; its new owner then gets the record again.
+    pub fn store_offset(&self, record: &ConsumerRecord) -> bool {
+        self.shared.state.lock().positions.store(record.topic_partition(), record.offset() + 1)
+    }
+
+    /// Commits a record and all earlier ones of its partition. Fails if the partition is no longer assigned.
+    pub async fn commit_record(&self, record: &ConsumerRecord) -> Result<(), CommitError> {
+        let partition = record.topic_partition().clone();
+        if !self.store_offset(record) {
+            return Err(CommitError::Refused {
+                code: ErrorCode::ILLEGAL_GENERATION,
+                partition: Some(partition),
+            });
+        }
+        let offset =
+            GroupOffset { leader_epoch: record.leader_epoch(), ..GroupOffset::new(record.offset() + 1) };
+        self.commit_offsets(&[(partition, offset)].into()).await
+    }
+}
+
+impl Shared {
+    async fn wait_for_record(self: Arc<Self>) -> Received {
+        // A stream keeps this future while the application is busy elsewhere. So only looking again, and not
+        // waiting, counts for `max.poll.interval.ms`.
+        let interval = Duration::from_millis(self.config.max_poll_interval_ms as u64) / 3;
+        loop {
+            let ready = self.ready.notified();
+            if let Some(received) = self.take_record() {
+                return received;
+            }
+            let _ = tokio::time::timeout(interval, ready).await;
+        }
+    }
+
+    fn take_record(&self) -> Option<Received> {
+        let mut state = self.state.lock();
+        self.note_poll(&mut state);
+        while let Some(notice) = state.notices.pop_front() {
+            match notice {
+                Ok(Event::Revoked(_)) if state.revocation == Revocation::Announced => {
+                    state.revocation = Revocation::Done;
+                    self.wake.notify_one();
+                }
+                Ok(_) => {}
+                Err(error) => return Some(Err(error)),
+            }
+        }
+        if state.revocation != Revocation::None {
+            return None;
+        }
+        let received = next_record(&mut state.positions);
+        if state.positions.take_has_work() {
+            self.wake.notify_one();
+        }
+        received
+    }
+}
+
+/// Opens batches under the caller's lock, so that no commit sees the position behind a whole batch.
+fn next_record(positions: &mut Positions) -> Option<Received> {
+    loop {
+        if let Some(record) = positions.next_record() {
+            return Some(Ok(record));
+        }
+        match positions.next()? {
+            Delivery::End { .. } => {}
+            Delivery::Failed(error) => return Some(Err(error)),
+            Delivery::Rest(unread) => positions.put_back(unread),
+            Delivery::Batch { partition, frame, range, from_offset } => {
+                let records = Records::read(partition.clone(), &frame, range, from_offset);
+                match records.and_then(|records| Ok(Unread::new(records)?)) {
+                    Ok(unread) => positions.put_back(unread),
+                    Err(source) => {
+                        positions.halt(&partition, from_offset);
+                        return Some(Err(ConsumeError::Corrupt { partition, offset: from_offset, source }));
+                    }
+                }
+            }
+        }
+    }
+}
+
+impl RecordStream<Consumer> {
+    /// Returns the consumer, to commit, seek or pause.
+    pub fn consumer(&self) -> &Consumer {
+        &self.consumer
+    }
+
+    /// Gives the consumer back, to close it.
+    pub fn into_consumer(self) -> Consumer {
+        self.consumer
+    }
+}
+
+impl<C: Unpin> Stream for RecordStream<C> {
+    type Item = Result<ConsumerRecord, ConsumeError>;
+
+    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Received>> {
+        let Self { shared, waiting, .. } = self.get_mut();
+        let budget = ready!(tokio::task::coop::poll_proceed(cx));
+        let received = match shared.take_record() {
+            Some(received) => received,
+            None => {
+                let waiting = waiting.get_or_insert_with(|| Box::pin(Arc::clone(shared).wait_for_record()));
+                ready!(waiting.as_mut().poll(cx))
+            }
+        };
+        *waiting = None;
+        budget.made_progress();
+        Poll::Ready(Some(received))
+    }
+}
+
+impl<C: Unpin> FusedStream for RecordStream<C> {
+    fn is_terminated(&self) -> bool {
+        false
+    }
+}
+
+impl<C: fmt::Debug> fmt::Debug for RecordStream<C> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("RecordStream").field(&self.consumer).finish()
+    }
+}
