@@ -36,7 +36,7 @@ pub(crate) struct Arguments {
     seconds: Option<u32>,
 
     /// What Klamm is compared with
-    #[arg(long, value_delimiter = ',', value_enum, default_value = "kafka,null,sendfile")]
+    #[arg(long, value_delimiter = ',', value_enum, default_value = "kafka,null,sendfile,librdkafka")]
     against: Vec<Target>,
 
     /// Do not measure Klamm itself
@@ -86,6 +86,9 @@ pub(crate) enum Floor {
     /// Canned heads and the contents of a file
     #[command(hide = true)]
     SendfileLoop { address: SocketAddr, file: PathBuf },
+    /// The load of the client scenarios, on klamm-client
+    #[command(hide = true)]
+    ClientLoad(scenario::ClientLoad),
 }
 
 impl Arguments {

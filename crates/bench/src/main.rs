@@ -47,6 +47,7 @@ fn run(arguments: &Arguments) -> Result<()> {
     match &arguments.floor {
         Some(Floor::NullBroker { address, data }) => target::null::serve(*address, data),
         Some(Floor::SendfileLoop { address, file }) => target::sendfile::serve(*address, file),
+        Some(Floor::ClientLoad(load)) => load.run(),
         None if arguments.list => {
             scenario::all().iter().for_each(|scenario| println!("{:<24}{}", scenario.name, scenario.about));
             Ok(())

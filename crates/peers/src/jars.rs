@@ -78,6 +78,25 @@ pub fn fetch(peers: &Path, jars: &Jars) -> Result<PathBuf, String> {
     Ok(folder)
 }
 
+/// Returns the command of a Java program that uses [`Jars::TOOLS`]. It is compiled when its source is new.
+pub(crate) fn program(class: &str, source: &str, options: &[&str]) -> Result<Command, String> {
+    let peers = crate::folder();
+    let (jars, classes) = (fetch(&peers, &Jars::TOOLS)?, peers.join("classes").join(class));
+    let (file, compiled) = (classes.join(format!("{class}.java")), classes.join("compiled"));
+    if fs::read_to_string(&compiled).ok().as_deref() != Some(source) {
+        let said = |error: std::io::Error| format!("{}: {error}", classes.display());
+        fs::create_dir_all(&classes).and_then(|()| fs::write(&file, source)).map_err(said)?;
+        let mut javac = Command::new("javac");
+        javac.args(["-proc:none", "-cp"]).arg(jars.join("*")).arg(&file);
+        fetch_step(&mut javac, &format!("{class}.java could not be compiled with javac"))?;
+        fs::rename(file, compiled).map_err(said)?;
+    }
+    let mut command = jvm(&jars, options);
+    // The last class path counts.
+    command.arg("-cp").arg(format!("{}/*:{}", jars.display(), classes.display())).arg(class);
+    Ok(command)
+}
+
 /// A JVM for a class of the jars in this folder.
 pub fn java(folder: &Path, class: &str) -> Command {
     let mut command = jvm(folder, &["-Xshare:auto", "-XX:TieredStopAtLevel=4"]);

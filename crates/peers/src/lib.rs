@@ -8,6 +8,7 @@ use std::env;
 use std::path::PathBuf;
 use std::process::Command;
 
+pub mod client_load;
 pub mod failover;
 pub mod jars;
 pub mod python;

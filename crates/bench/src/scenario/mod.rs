@@ -1,5 +1,6 @@
 //! The measurements. A scenario is a load, the figures it yields, and what those figures ought to be.
 
+mod client;
 mod cluster;
 mod cold_reader;
 mod connect;
@@ -21,6 +22,7 @@ mod tls;
 mod transactions;
 mod warm;
 
+pub(crate) use client::ClientLoad;
 pub(crate) use stage::{Scale, Stage};
 pub(crate) use warm::Shared;
 
@@ -133,6 +135,7 @@ pub(crate) fn all() -> Vec<Scenario> {
     all.extend([transactions::scenario(), rebalance::scenario()]);
     all.push(tls::scenario());
     all.extend([start::scenario(), memory::scenario(), connections::scenario(), partitions::scenario()]);
+    all.extend(client::scenarios());
     all.extend(streams::scenarios());
     all.push(connect::scenario());
     all.extend(cluster::scenarios());

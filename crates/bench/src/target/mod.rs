@@ -30,12 +30,14 @@ pub(crate) enum Target {
     Null,
     /// Canned heads and file contents.
     Sendfile,
+    /// The C client, which is the floor for `klamm-client`. It is no broker.
+    Librdkafka,
 }
 
 impl Target {
     /// Floors have no topics and no settings.
     pub(crate) fn is_floor(self) -> bool {
-        matches!(self, Self::Null | Self::Sendfile)
+        matches!(self, Self::Null | Self::Sendfile | Self::Librdkafka)
     }
 }
 
@@ -46,6 +48,7 @@ impl fmt::Display for Target {
             Self::Kafka => "Apache Kafka",
             Self::Null => "null broker",
             Self::Sendfile => "sendfile",
+            Self::Librdkafka => "librdkafka",
         })
     }
 }

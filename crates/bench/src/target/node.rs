@@ -71,7 +71,7 @@ impl Node {
             Target::Kafka => kafka::format(&node.settings())?,
             // A node alone formats its folder when it starts.
             Target::Klamm if places.0.len() > 1 => klamm::format(&launcher.klamm, &node.settings())?,
-            Target::Klamm | Target::Null | Target::Sendfile => {}
+            Target::Klamm | Target::Null | Target::Sendfile | Target::Librdkafka => {}
         }
         Ok(node)
     }
@@ -118,6 +118,7 @@ impl Node {
             Target::Kafka => kafka::command(&self.settings())?,
             Target::Null => null::command(self.address, &self.data())?,
             Target::Sendfile => sendfile::command(self.address, &self.records_file())?,
+            Target::Librdkafka => return Err(Failure::Other("librdkafka is no broker".to_owned())),
         };
         let log =
             File::options().create(true).append(true).open(self.log()).map_err(Failure::doing("a log"))?;
