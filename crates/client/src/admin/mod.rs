@@ -8,6 +8,7 @@ mod assigned_groups;
 mod cluster;
 mod configs;
 mod delegation_tokens;
+mod direct;
 mod groups;
 mod log_dirs;
 mod offsets;
@@ -40,6 +41,7 @@ pub use self::configs::{
     AlterConfig, ConfigChange, ConfigEntry, ConfigResource, ConfigSource, ConfigSynonym, ResourceType,
 };
 pub use self::delegation_tokens::{DelegationToken, NewDelegationToken};
+pub use self::direct::{BrokerConnection, ResponseFrame, SentRequest};
 pub use self::groups::{GroupDescription, GroupListing, GroupMember, GroupOffset};
 pub use self::log_dirs::{LogDir, LogDirReplica};
 pub use self::offsets::{ListedOffset, OffsetSpec};

@@ -126,11 +126,19 @@ impl Cluster {
         self.connect_to(NodeKey::Coordinator(id), id).await
     }
 
+    /// A new connection to a broker that nobody else uses.
+    pub(crate) async fn dedicated(&self, id: i32) -> Result<Connection, ConnectError> {
+        Connection::open(&*self.network, self.name_of(id)?, &self.config, &self.security).await
+    }
+
     async fn connect_to(&self, key: NodeKey, id: i32) -> Result<Connection, ConnectError> {
+        self.connect(key, self.name_of(id)?).await
+    }
+
+    fn name_of(&self, id: i32) -> Result<BrokerName, ConnectError> {
         let metadata = self.metadata();
         let broker = metadata.brokers.get(&id).ok_or(ConnectError::UnknownBroker { id })?;
-        let name = BrokerName { id: Some(id), host: Arc::from(broker.host.as_str()), port: broker.port };
-        self.connect(key, name).await
+        Ok(BrokerName { id: Some(id), host: Arc::from(broker.host.as_str()), port: broker.port })
     }
 
     /// A connection to any broker: known ones first, then the bootstrap servers.
