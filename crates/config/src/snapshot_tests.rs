@@ -13,7 +13,7 @@ use crate::topic_config::TopicConfig;
 /// Settings that the start reads before there are any fields.
 const READ_BY_THE_START: &[&str] = &["config.providers", "klamm.registry.listener"];
 /// Topic settings that are read from the metadata, because the topic may have no replica on this broker.
-const READ_FROM_METADATA: &[&str] = &["errors.deadletterqueue.group.enable"];
+const READ_FROM_METADATA: &[&str] = &["errors.deadletterqueue.group.enable", "klamm.mirror.state"];
 
 /// Broker settings that have a field, those that a field falls back to, and those that topics inherit.
 fn read_by_brokers() -> BTreeSet<&'static str> {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use klamm_metadata::configs::{ConfigMap, ConfigResource, ConfigResourceType, ConfigsImage};
+use klamm_metadata::mirror_state::MIRROR_STATE;
 use klamm_metadata::{MetadataRecord, Topic, TopicIdPartition};
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
@@ -161,6 +162,8 @@ impl Controller {
     ) -> Result<Records, Refusal> {
         let mut changes: ConfigChanges =
             self.configs_of(resource).keys().map(|name| (name.clone(), None)).collect();
+        // DescribeConfigs does not list it, so a client that writes back what it read would remove it.
+        changes.remove(MIRROR_STATE);
         check_names_differ(settings.iter().map(|(name, _)| *name))?;
         for &(name, value) in settings {
             let value = value.ok_or_else(|| needs_value(name))?;
@@ -230,7 +233,7 @@ impl Controller {
         self.rules.validate(&self.image.configs, resource, &changes, forwarded).map_err(invalid)?;
         let record =
             |(name, value): (&Arc<str>, &Option<Arc<str>>)| config_record(resource, name, value.as_deref());
-        Ok(changes.iter().map(record).collect())
+        Ok(changes.iter().map(record).chain(self.mirror_state_records(resource, &changes)?).collect())
     }
 
     /// What no table of settings knows: rules that depend on features and on who asks.

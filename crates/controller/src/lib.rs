@@ -32,6 +32,7 @@ mod elections;
 mod features;
 mod heartbeats;
 mod index;
+mod mirror_states;
 mod mutation_quota;
 mod partition_change;
 mod placement;

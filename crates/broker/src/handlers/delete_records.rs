@@ -87,5 +87,8 @@ fn delete(partition: &Partition, offset: i64) -> Result<i64, ErrorCode> {
     if !partition.config().cleanup_policy.delete && partition.config().cleanup_policy.compact {
         return Err(ErrorCode::POLICY_VIOLATION);
     }
+    if partition.mirror_role().is_some_and(|role| !role.is_writable()) {
+        return Err(ErrorCode::POLICY_VIOLATION);
+    }
     partition.delete_records(offset)
 }

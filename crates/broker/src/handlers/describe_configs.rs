@@ -6,6 +6,7 @@ use klamm_config::describe::{self, Entry};
 use klamm_config::{Layers, Source, Values};
 use klamm_metadata::MetadataImage;
 use klamm_metadata::configs::{ConfigResource, ConfigResourceType};
+use klamm_metadata::mirror_state::MIRROR_STATE;
 use klamm_metadata::topic_name;
 use klamm_protocol::messages::DescribeConfigsRequest;
 use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -55,7 +56,7 @@ fn entries(
     let dynamic = || dynamic_values(image, kind, name);
     match kind {
         ConfigResourceType::Topic => match image.topics.by_name(name) {
-            Some(_) => Ok(describe::topic(layers, &dynamic())),
+            Some(_) => Ok(describe::topic(layers, &without_mirror_state(dynamic(), asked))),
             None => Err(unknown_topic(name)),
         },
         ConfigResourceType::Broker if name.is_empty() => Ok(describe::cluster_default(layers)),
@@ -87,6 +88,15 @@ fn entries(
             format!("resources of type {} have no settings here", asked.resource_type),
         )),
     }
+}
+
+/// Shows the mirror state only to a client that names it. Tools copy a topic's settings to other topics and
+/// clusters, and this one would make those read-only.
+fn without_mirror_state(mut overrides: Values, asked: &DescribeConfigsResource<'_>) -> Values {
+    if !asked.configuration_keys.iter().flatten().any(|name| name == MIRROR_STATE) {
+        overrides.remove(MIRROR_STATE);
+    }
+    overrides
 }
 
 /// The one logger, as Kafka describes its many.

@@ -3,6 +3,7 @@
 mod find_partition;
 mod group_reply;
 pub(crate) mod leader_endpoints;
+mod produce_from_mirror;
 mod produce_in_transaction;
 mod share_acknowledgements;
 mod transaction_reply;

@@ -5,6 +5,7 @@
 
 use klamm_coordinator::Response as GroupResponse;
 use klamm_metadata::image::MetadataImage;
+use klamm_metadata::mirror_state::MirrorState;
 use klamm_protocol::messages::OffsetCommitRequest;
 use klamm_protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
 use klamm_protocol::messages::offset_commit_response::{
@@ -34,7 +35,12 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             continue;
         }
         let (known, missing) = resolve(&image, by_id, topic);
-        request.topics.extend(known);
+        if let Some(mut known) = known {
+            match check_mirror(&image, &mut known) {
+                Ok(()) => request.topics.push(known),
+                Err(error) => unknown.push(refuse_topic(&known, error)),
+            }
+        }
         unknown.extend(missing);
     }
     if request.topics.is_empty() && !unknown.is_empty() {
@@ -46,6 +52,18 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         return group_reply::respond(context, reply);
     }
     respond_with(context, reply, unknown)
+}
+
+/// Fences an exact mirror that missed a promotion: its offsets would set back the groups that failed over.
+fn check_mirror(image: &MetadataImage, topic: &mut OffsetCommitRequestTopic<'_>) -> Result<(), ErrorCode> {
+    for partition in &mut topic.partitions {
+        let Some(epoch) = MirrorState::epoch_of_commit(partition.committed_leader_epoch) else { continue };
+        if MirrorState::of(image, &topic.name).is_none_or(|state| state.epoch != epoch) {
+            return Err(ErrorCode::FENCED_LEADER_EPOCH);
+        }
+        partition.committed_leader_epoch = -1;
+    }
+    Ok(())
 }
 
 /// Whether the client may read the topic. One that is named by an id that does not exist has no name to

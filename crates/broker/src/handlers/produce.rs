@@ -1,7 +1,7 @@
 //! Produce v3–13: appends record batches. v3 is the first with batches of format v2; v13 names topics by id.
 //!
 //! The first records of a transaction wait until its coordinator knows their partition, see
-//! `produce_in_transaction`.
+//! `produce_in_transaction`. An exact mirror's requests go to `produce_from_mirror`.
 //!
 //! Partitions are answered in the order in which they are asked for; one that fails does not keep the others
 //! from being appended. With acks=0 there is no answer, and a failure closes the connection, because nothing
@@ -17,10 +17,13 @@ use klamm_protocol::messages::produce_response::{
     TopicProduceResponse,
 };
 use klamm_protocol::{ErrorCode, Reader};
-use klamm_records::{AcceptedBatch, BatchHeader, ProduceError, RecordError, RefusedRecord, validate_produce};
+use klamm_records::{
+    AcceptedBatch, BatchHeader, MirrorWrite, ProduceError, RecordError, RefusedRecord, validate_produce,
+};
 use klamm_security::acl::Operation;
 use tokio::time::Instant;
 
+use super::produce_from_mirror;
 use super::produce_in_transaction::{self, Verified};
 use crate::connections::request::{HandlerResult, Outcome, RequestContext, RequestError};
 use crate::coordinators::internal_topics;
@@ -42,6 +45,9 @@ const ADMIN_CLIENT_ID: &str = "__admin_client";
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: ProduceRequest<'_> = context.decode(&mut body)?;
+    if request.acks == MirrorWrite::ACKS && context.version >= TOPIC_IDS_SINCE {
+        return produce_from_mirror::handle(context, &request);
+    }
     let may_transact = may_transact(context, &request);
     if request.transactional_id.is_some() && may_transact.is_ok() {
         let checks = produce_in_transaction::checks(context, &request);
@@ -90,7 +96,7 @@ pub(super) fn may_write(context: &RequestContext<'_>, data: &TopicProduceData<'_
 }
 
 /// Counts the records' bytes against the client's quota, and has it wait where that is exceeded.
-fn throttle(context: &RequestContext<'_>, request: &ProduceRequest<'_>) -> i32 {
+pub(super) fn throttle(context: &RequestContext<'_>, request: &ProduceRequest<'_>) -> i32 {
     let Some(account) = context.account(Quota::Produce) else { return 0 };
     account.charge(batches(request).map(<[u8]>::len).sum::<usize>() as f64)
 }

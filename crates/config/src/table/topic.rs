@@ -27,6 +27,8 @@ settings! { pub(super) TOPIC:
         "Replicas whose fetching is throttled, as `partition:broker,…` or `*`.";
     int "index.interval.bytes" = "4096", at_least(0), per_resource, done, broker("log.index.interval.bytes"):
         "An index entry is written about every so many bytes of records.";
+    string "klamm.mirror.state" = null, any, per_resource, done, internal():
+        "The topic's part in an exact mirror; `klamm mirror` sets it.";
     int "internal.segment.bytes" = null, any, per_resource, done, internal():
         "Segment size below the usual minimum, for tests.";
     list "leader.replication.throttled.replicas" = "", throttled_replicas, per_resource, done:

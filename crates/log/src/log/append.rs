@@ -146,9 +146,36 @@ impl Log {
     ) -> Result<Appended, AppendError> {
         let mut state = self.lock_for_append(leader_epoch)?;
         let copied = Batches::copied(bytes, self.log_end_offset(), leader_epoch)?;
+        self.append_copied(&mut state, copied, now_ms)
+    }
+
+    /// Appends batches of another cluster's log with the offsets they have and this leader's epoch, if the log
+    /// ends at `end_offset`.
+    pub fn append_as_mirror(
+        &self,
+        bytes: &[u8],
+        end_offset: i64,
+        leader_epoch: i32,
+        now_ms: i64,
+    ) -> Result<Appended, AppendError> {
+        let copied = Batches::mirrored(bytes, end_offset, leader_epoch)?;
+        let mut state = self.lock_for_append(leader_epoch)?;
+        let log_end_offset = self.log_end_offset();
+        if end_offset != log_end_offset {
+            return Err(AppendError::UnexpectedOffset { found: end_offset, log_end_offset });
+        }
+        self.append_copied(&mut state, copied, now_ms)
+    }
+
+    fn append_copied(
+        &self,
+        state: &mut State,
+        copied: Batches<'_>,
+        now_ms: i64,
+    ) -> Result<Appended, AppendError> {
         let mut result: Option<Appended> = None;
         for batches in copied.split(self.config.load().segment_bytes) {
-            let appended = self.append(&mut state, &batches, Rules::REPLICATION, now_ms)?;
+            let appended = self.append(state, &batches, Rules::REPLICATION, now_ms)?;
             let base_offset = result.map_or(appended.base_offset, |first| first.base_offset);
             result = Some(Appended { base_offset, ..appended });
         }

@@ -85,6 +85,21 @@ impl<'a> Batches<'a> {
         Ok(copied)
     }
 
+    /// Another cluster's batches, each verified, with the epoch of this cluster's leader.
+    pub(super) fn mirrored(bytes: &'a [u8], log_end_offset: i64, epoch: i32) -> Result<Self, AppendError> {
+        let mut mirrored = Self::copied(bytes, log_end_offset, i32::MAX)?;
+        for header in mirrored.batches.iter_mut().filter_map(|batch| batch.header.as_mut()) {
+            header.partition_leader_epoch = epoch;
+        }
+        Ok(mirrored)
+    }
+
+    /// Whether one segment can hold these batches and the next: its indexes have 32 bits for an offset.
+    fn has_room_for(&self, next: &OneBatch<'_>, bytes_max: u64) -> bool {
+        self.bytes + next.size <= bytes_max
+            && next.last_offset - self.batches[0].base_offset <= i64::from(i32::MAX)
+    }
+
     fn push(&mut self, batch: OneBatch<'a>) {
         self.bytes += batch.size;
         self.batches.push(batch);
@@ -95,7 +110,7 @@ impl<'a> Batches<'a> {
         let mut groups: Vec<Self> = Vec::new();
         for batch in self.batches {
             match groups.last_mut() {
-                Some(group) if group.bytes + batch.size <= bytes_max => group.push(batch),
+                Some(group) if group.has_room_for(&batch, bytes_max) => group.push(batch),
                 _ => groups.push(Self { bytes: batch.size, batches: vec![batch] }),
             }
         }
@@ -155,15 +170,17 @@ impl<'a> OneBatch<'a> {
     /// A copy that continues the log.
     fn copied(batch: AnyBatch<'a>, log_end_offset: i64) -> Result<Self, AppendError> {
         let unexpected = |found| Err(AppendError::UnexpectedOffset { found, log_end_offset });
+        // No checksum covers the offset, and sums with it must not overflow.
+        let offsets = log_end_offset..i64::MAX / 2;
         match batch {
             AnyBatch::V2(batch) => {
                 let header = *batch.header();
-                match header.base_offset < log_end_offset || header.last_offset_delta < 0 {
+                match !offsets.contains(&header.base_offset) || header.last_offset_delta < 0 {
                     true => unexpected(header.base_offset),
                     false => Ok(Self::new(header, batch.body())),
                 }
             }
-            AnyBatch::Legacy(batch) if batch.offset < log_end_offset => unexpected(batch.offset),
+            AnyBatch::Legacy(batch) if !offsets.contains(&batch.offset) => unexpected(batch.offset),
             AnyBatch::Legacy(message_set) => Ok(Self {
                 header: None,
                 body: batch.bytes(),

@@ -26,7 +26,7 @@ use crate::coordinators::driver::moment;
 use crate::coordinators::groups;
 use crate::coordinators::internal_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use crate::environment::Place;
-use crate::replicas::partition::{Appended, Partition};
+use crate::replicas::partition::{AppendError, Appended, Partition};
 
 /// How long to wait before a shard that still loads is asked again.
 const LOADING_PAUSE: Duration = Duration::from_millis(50);
@@ -282,7 +282,10 @@ fn append(
         return Ok(Some(Wait::Group(broker.groups().end_transaction(now, index, marker))));
     }
     let now_ms = broker.environment().clock.now_ms();
-    let appended =
-        partition.append_marker(producer, end, is_v2, now_ms).map_err(|error| error.error_code())?;
+    let appended = match partition.append_marker(producer, end, is_v2, now_ms) {
+        // The transactions in a copy are the source's. This cluster's coordinator has nothing to end there.
+        Err(AppendError::ReadOnlyCopy { .. }) => return Ok(None),
+        appended => appended.map_err(|error| error.error_code())?,
+    };
     Ok((!appended.is_settled()).then_some(Wait::Commit(partition, appended)))
 }

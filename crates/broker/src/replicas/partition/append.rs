@@ -11,7 +11,7 @@ use klamm_records::{AcceptedBatch, EndTxnMarker};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
-use super::Partition;
+use super::{Leadership, Partition};
 
 /// When a produce request is answered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -81,6 +81,14 @@ pub(crate) enum AppendError {
     /// The log is about to be replaced or to go; who asks again finds what became of it.
     #[error("the log is being replaced")]
     Replaced,
+    /// Only an exact mirror writes to the topic.
+    #[error(
+        "the topic is a read-only copy from cluster {source_alias}; write there, or run `klamm mirror promote`"
+    )]
+    ReadOnlyCopy { source_alias: String },
+    /// The topic's exact mirror is promoted, or about to be.
+    #[error("the topic is fenced for a fail-over to cluster {target_alias}; write there")]
+    FailedOver { target_alias: String },
     /// The log refused.
     #[error(transparent)]
     Log(#[from] klamm_log::AppendError),
@@ -93,6 +101,7 @@ impl AppendError {
             Self::NotLeader { .. } | Self::Replaced | Self::Log(E::Fenced { .. }) => {
                 ErrorCode::NOT_LEADER_OR_FOLLOWER
             }
+            Self::ReadOnlyCopy { .. } | Self::FailedOver { .. } => ErrorCode::POLICY_VIOLATION,
             Self::NotEnoughReplicas => ErrorCode::NOT_ENOUGH_REPLICAS,
             Self::Log(E::Storage(_) | E::Closed) => ErrorCode::KAFKA_STORAGE_ERROR,
             Self::Log(E::TooLarge { .. }) => ErrorCode::RECORD_LIST_TOO_LARGE,
@@ -171,6 +180,7 @@ impl Partition {
             let (leader_id, leader_epoch) = (leadership.leader_id, leadership.leader_epoch);
             return Err(AppendError::NotLeader { leader_id, leader_epoch });
         }
+        self.check_writable(batch.header().attributes.is_control())?;
         if acks == Acks::All && !leadership.is_alone {
             self.check_isr(&leadership).map_err(|_| AppendError::NotEnoughReplicas)?;
         }
@@ -179,12 +189,7 @@ impl Partition {
         if appended.flush_due != FlushDue::No {
             self.start_flush();
         }
-        if !leadership.is_alone {
-            self.note_own_append();
-            self.log_end_waiters.advance(end_offset);
-        }
-        let high_watermark = log.high_watermark();
-        self.high_watermark_waiters.advance(high_watermark);
+        let high_watermark = self.announce_append(&leadership, &log, end_offset);
         let may_be_unflushed =
             appended.is_duplicate || matches!(appended.flush_due, FlushDue::BeforeAnswer(_));
         let awaits = match acks {
@@ -200,6 +205,17 @@ impl Partition {
             leader_epoch: leadership.leader_epoch,
             awaits,
         })
+    }
+
+    /// Wakes the followers and consumers that wait for records. Returns the high watermark.
+    pub(super) fn announce_append(&self, leadership: &Leadership, log: &Log, end_offset: i64) -> i64 {
+        if !leadership.is_alone {
+            self.note_own_append();
+            self.log_end_waiters.advance(end_offset);
+        }
+        let high_watermark = log.high_watermark();
+        self.high_watermark_waiters.advance(high_watermark);
+        high_watermark
     }
 
     /// Appends to the log, or to the one that is in its place by now.

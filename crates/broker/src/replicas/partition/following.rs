@@ -185,7 +185,7 @@ impl Partition {
         })
     }
 
-    fn truncate_to(&self, offset: i64) -> Result<(), FollowError> {
+    pub(super) fn truncate_to(&self, offset: i64) -> Result<(), FollowError> {
         let log = self.log.load();
         let (end, high_watermark) = (log.log_end_offset(), log.high_watermark());
         let (topic, index) = (&self.topic, self.index);

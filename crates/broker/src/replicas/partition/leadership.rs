@@ -114,6 +114,7 @@ impl Partition {
         log.begin_epoch(state.leader_epoch, is_alone);
         if is_here && is_new_epoch {
             log.assign_epoch(state.leader_epoch);
+            self.begin_mirrored_epoch(&mut leader, old.leader_epoch);
         }
         let led_since_epoch = if old.is_here { old.led_since_epoch } else { state.leader_epoch };
         let new = Leadership {

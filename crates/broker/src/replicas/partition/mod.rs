@@ -15,6 +15,7 @@ mod flush;
 mod following;
 mod hosted;
 mod leadership;
+mod mirrored;
 mod offset_waiters;
 mod settings;
 #[cfg(test)]
@@ -24,7 +25,7 @@ use std::io;
 use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::atomic::AtomicI64;
+use std::sync::atomic::{AtomicI32, AtomicI64};
 
 use arc_swap::{ArcSwap, Guard};
 use klamm_config::TopicConfig;
@@ -40,6 +41,7 @@ pub(crate) use fetch::{FetchedPartition, Isolation, Reader};
 pub(crate) use following::{FetchedRecords, FollowError};
 pub(crate) use hosted::{HostedTopic, HostedTopics};
 pub(crate) use leadership::Leadership;
+pub(crate) use mirrored::MirrorEnd;
 pub(crate) use offset_waiters::{OffsetWaiters, Waiting};
 pub(crate) use settings::PartitionSettings;
 
@@ -59,6 +61,8 @@ pub(crate) struct Partition {
     leader: Mutex<Option<Leader>>,
     /// This broker has led the partition since it started.
     has_led: AtomicBool,
+    /// The leader epoch in which an exact mirror last truncated the log.
+    truncated_in_epoch: AtomicI32,
     /// Those who wait for the high watermark.
     high_watermark_waiters: Arc<OffsetWaiters>,
     /// Those who wait for the log end: followers.
@@ -115,6 +119,7 @@ impl Partition {
             leadership: ArcSwap::from_pointee(Leadership::NONE),
             leader: Mutex::default(),
             has_led: AtomicBool::new(false),
+            truncated_in_epoch: AtomicI32::new(i32::MIN),
             high_watermark_waiters: Arc::default(),
             log_end_waiters: Arc::default(),
             low_watermark_waiters: Arc::default(),

@@ -8,6 +8,7 @@ use klamm_config::{
 use klamm_log::LogConfig;
 use klamm_metadata::MetadataImage;
 use klamm_metadata::configs::ConfigResource;
+use klamm_metadata::mirror_state::MirrorState;
 use klamm_records::{Codec, Compression, DecompressLimits, ProduceRules, TimestampType};
 
 use crate::controller::config_rules::values;
@@ -26,6 +27,8 @@ pub(crate) struct PartitionSettings {
     pub(crate) throttled_leaders: ThrottledReplicas,
     /// Followers that fetch no more than a bound allows while they are behind.
     pub(crate) throttled_followers: ThrottledReplicas,
+    /// The topic's part in an exact mirror.
+    pub(crate) mirror: Option<MirrorState>,
 }
 
 impl PartitionSettings {
@@ -40,7 +43,7 @@ impl PartitionSettings {
         let overrides = image.configs.of(&ConfigResource::topic(topic));
         let overrides = overrides.map(|settings| values(settings.iter())).unwrap_or_default();
         let (config, refused) = TopicConfig::defaults(layers).with_valid_overrides(&overrides);
-        (Self::new(config, broker), refused)
+        (Self { mirror: MirrorState::of(image, topic), ..Self::new(config, broker) }, refused)
     }
 
     pub(crate) fn new(topic: TopicConfig, broker: &BrokerConfig) -> Self {
@@ -51,6 +54,7 @@ impl PartitionSettings {
             throttled_followers: ThrottledReplicas::new(&topic.follower_replication_throttled_replicas),
             replica_lag_time_max_ms: broker.replica_lag_time_max_ms,
             topic: Arc::new(topic),
+            mirror: None,
         }
     }
 }

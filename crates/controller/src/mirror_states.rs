@@ -1,0 +1,57 @@
+//! Changes of a topic's part in an exact mirror.
+
+use klamm_metadata::configs::{ConfigResource, ConfigResourceType};
+use klamm_metadata::mirror_state::{MIRROR_STATE, MirrorState};
+use klamm_metadata::{MetadataRecord, TopicIdPartition};
+use klamm_protocol::ErrorCode;
+use klamm_protocol::messages::PartitionChangeRecord;
+
+use crate::configs::ConfigChanges;
+use crate::partition_change::unchanged;
+use crate::refusal::Refusal;
+use crate::state::Controller;
+
+impl Controller {
+    /// Checks a change of the mirror state, and starts a new leader epoch for each partition. The logs then
+    /// refuse appends that began in the old state, and followers notice a truncation of their leader.
+    pub(crate) fn mirror_state_records(
+        &self,
+        resource: &ConfigResource,
+        changes: &ConfigChanges,
+    ) -> Result<Vec<MetadataRecord<'static>>, Refusal> {
+        let Some(change) = changes.get(MIRROR_STATE).filter(|_| resource.kind == ConfigResourceType::Topic)
+        else {
+            return Ok(Vec::new());
+        };
+        self.check_mirror_state(&resource.name, change.as_deref())
+            .map_err(|message| Refusal::new(ErrorCode::INVALID_CONFIG, message))?;
+        let Some(topic) = self.image.topics.by_name(&resource.name) else { return Ok(Vec::new()) };
+        let led = topic.partitions().filter(|(_, state)| state.has_leader());
+        let records = led.map(|(partition, state)| {
+            let id = TopicIdPartition { topic_id: topic.id, partition };
+            MetadataRecord::PartitionChange(PartitionChangeRecord { leader: state.leader, ..unchanged(id) })
+        });
+        Ok(records.collect())
+    }
+
+    fn check_mirror_state(&self, topic: &str, text: Option<&str>) -> Result<(), String> {
+        let present = MirrorState::of(&self.image, topic);
+        let Some(text) = text else {
+            return match present.is_some_and(|state| state.role.is_mirrored()) {
+                true => Err(format!("topic {topic} is a copy: make it writable with `klamm mirror promote`")),
+                false => Ok(()),
+            };
+        };
+        let state = text.parse::<MirrorState>().map_err(|error| error.to_string())?;
+        if topic.starts_with("__") {
+            return Err(format!(
+                "topic {topic} begins with `__`: internal topics cannot be mirrored exactly"
+            ));
+        }
+        if self.image.topics.by_name(topic).is_none() || state.may_follow(present.as_ref()) {
+            return Ok(());
+        }
+        let present = present.map_or_else(|| "none".to_owned(), |state| state.to_string());
+        Err(format!("{MIRROR_STATE} of topic {topic} cannot change from `{present}` to `{state}`"))
+    }
+}
