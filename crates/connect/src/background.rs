@@ -4,15 +4,16 @@ use futures_util::future::BoxFuture;
 use tokio::task::JoinHandle;
 
 /// A spawned future that is aborted when this is dropped.
-pub(crate) struct Background(JoinHandle<()>);
+pub struct Background(JoinHandle<()>);
 
 impl Background {
-    pub(crate) fn spawn(future: BoxFuture<'static, ()>) -> Self {
+    /// Runs the future on the caller's runtime.
+    pub fn spawn(future: BoxFuture<'static, ()>) -> Self {
         Self(tokio::spawn(future))
     }
 
     /// Waits for the future to end by itself.
-    pub(crate) async fn join(mut self) {
+    pub async fn join(mut self) {
         // The panic hook has already logged a panic.
         let _ = (&mut self.0).await;
     }

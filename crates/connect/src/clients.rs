@@ -124,7 +124,7 @@ impl Clients<'_> {
 
 /// Creates a topic unless it exists. Without a replication factor it gets three replicas, or one on each
 /// broker.
-pub(crate) async fn ensure_topic(admin: &Admin, mut topic: NewTopic) -> Result<(), Error> {
+pub async fn ensure_topic(admin: &Admin, mut topic: NewTopic) -> Result<(), Error> {
     let failed = format!("Unable to create topic(s) '{}'", topic.name);
     let described = admin.describe_topics([topic.name.clone()]).await.context(&failed)?;
     if described.iter().any(|(_, found)| found.is_ok()) {

@@ -22,6 +22,7 @@ mod connector_events;
 mod connector_file;
 mod converter;
 mod converters;
+mod dedicated;
 mod error;
 mod file_stream;
 mod group;
@@ -35,6 +36,7 @@ mod predicates;
 mod record;
 mod rest;
 mod runner;
+mod samples;
 mod sink;
 mod source;
 mod store;
@@ -46,20 +48,25 @@ mod worker_settings;
 
 pub use klamm_client::TopicPartition;
 
+pub use self::background::Background;
+pub use self::clients::ensure_topic;
 pub use self::connector_file::{NewConnector, read_properties};
 pub use self::converter::{
     Converter, ConverterPlugin, Predicate, PredicatePlugin, Transform, TransformPlugin,
 };
+pub use self::dedicated::{DedicatedListener, DedicatedNode, DedicatedWorker};
 pub use self::error::{Context, Error};
 pub use self::plugins::{Plugin, Plugins};
 pub use self::record::{Header, Record, SinkRecord, SourceRecord};
 pub use self::rest::RestClient;
+pub use self::samples::{MetricSource, Samples};
 pub use self::sink::{
     ErrantRecordReporter, Offsets, SinkConnector, SinkConnectorContext, SinkTask, SinkTaskContext,
 };
 pub use self::source::{
-    OffsetReader, RecordMetadata, SourceConnector, SourceConnectorContext, SourceTask, SourceTaskContext,
-    TransactionContext,
+    Copied, OffsetReader, RecordMetadata, SourceBatch, SourceConnector, SourceConnectorContext, SourceTask,
+    SourceTaskContext, TransactionContext,
 };
 pub use self::store::config_state::TargetState;
+pub use self::time::now_ms;
 pub use self::worker::{Progress, Worker, run};

@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 
 use crate::herder::Herder;
 use crate::job::Job;
+use crate::{MetricSource, Samples};
 
 macro_rules! counters {
     ($($variant:ident $name:literal $help:literal,)*) => {
@@ -40,19 +41,30 @@ counters! {
 
 /// The counters of one job since it came to this worker or was reconfigured.
 #[derive(Default)]
-pub(crate) struct Counters([AtomicUsize; COUNTERS.len()]);
+pub(crate) struct Counters {
+    values: [AtomicUsize; COUNTERS.len()],
+    /// The metrics that the task keeps itself.
+    pub(crate) own: Mutex<Option<Arc<dyn MetricSource>>>,
+}
 
 impl Counters {
     pub(crate) fn add(&self, counter: Counter, count: usize) {
-        self.0[counter as usize].fetch_add(count, Ordering::Relaxed);
+        self.values[counter as usize].fetch_add(count, Ordering::Relaxed);
     }
 
     pub(crate) fn set(&self, counter: Counter, value: usize) {
-        self.0[counter as usize].store(value, Ordering::Relaxed);
+        self.values[counter as usize].store(value, Ordering::Relaxed);
     }
 
     pub(crate) fn get(&self, counter: Counter) -> usize {
-        self.0[counter as usize].load(Ordering::Relaxed)
+        self.values[counter as usize].load(Ordering::Relaxed)
+    }
+
+    fn collect(&self, labels: &[(&str, &str)], samples: &mut Samples) {
+        for (counter, name, help) in COUNTERS {
+            samples.add(&format!("kafka_connect_{name}"), help, labels, self.get(*counter) as f64);
+        }
+        self.own.lock().iter().for_each(|source| source.collect(samples));
     }
 }
 
@@ -73,7 +85,8 @@ impl Metrics {
     }
 }
 
-pub(crate) fn render(herder: &Herder) -> String {
+/// Adds a worker's metrics. `labels` tell it from other workers of the process.
+pub(crate) fn collect(herder: &Herder, labels: &[(&str, &str)], samples: &mut Samples) {
     let (tasks, connectors): (Vec<_>, Vec<_>) =
         herder.metrics.jobs().into_iter().partition(|(job, _)| job.task.is_some());
     let role = herder.role.borrow();
@@ -86,29 +99,30 @@ pub(crate) fn render(herder: &Herder) -> String {
         ("worker_rebalance_leader", "1 on the leader.", role.is_leader.into()),
     ];
     drop(role);
-    let mut text = worker.map(|(name, help, value)| family(name, help, vec![format!(" {value}")])).concat();
-    for (name, jobs) in [("connector_status", &connectors), ("connector_task_status", &tasks)] {
-        let sample = |(job, _): &(Job, _)| {
-            let state = format!("{:?}", herder.statuses.state().jobs.get(job)?.state).to_lowercase();
-            Some(format!("{{{},status=\"{state}\"}} 1", labels(job)))
-        };
-        text += &family(name, "1 for the present state.", jobs.iter().filter_map(sample).collect());
+    for (name, help, value) in worker {
+        samples.add(&format!("kafka_connect_{name}"), help, labels, value as f64);
     }
-    for (counter, name, help) in COUNTERS {
-        let samples =
-            tasks.iter().map(|(job, counters)| format!("{{{}}} {}", labels(job), counters.get(*counter)));
-        text += &family(name, help, samples.collect());
+    for (_, name, help) in COUNTERS {
+        samples.family(&format!("kafka_connect_{name}"), help);
     }
-    text
-}
-
-fn family(name: &str, help: &str, samples: Vec<String>) -> String {
-    let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
-    let head = format!("# HELP kafka_connect_{name} {help}\n# TYPE kafka_connect_{name} {kind}\n");
-    samples.iter().fold(head, |text, sample| text + "kafka_connect_" + name + sample + "\n")
-}
-
-fn labels(job: &Job) -> String {
-    let name = job.connector.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
-    format!("connector=\"{name}\"{}", job.task.map(|task| format!(",task=\"{task}\"")).unwrap_or_default())
+    for (name, jobs) in
+        [("kafka_connect_connector_status", connectors), ("kafka_connect_connector_task_status", tasks)]
+    {
+        const HELP: &str = "1 for the present state.";
+        samples.family(name, HELP);
+        for (job, counters) in jobs {
+            let task = job.task.map(|task| task.to_string());
+            let state =
+                herder.statuses.state().jobs.get(&job).map(|it| format!("{:?}", it.state).to_lowercase());
+            let mut labels = [labels, &[("connector", &job.connector)]].concat();
+            if let Some(task) = &task {
+                labels.push(("task", task));
+                counters.collect(&labels, samples);
+            }
+            if let Some(state) = &state {
+                labels.push(("status", state));
+                samples.add(name, HELP, &labels, 1.0);
+            }
+        }
+    }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use klamm_client::ProducerRecord;
 
+use crate::SourceBatch;
 use crate::data::{Map, SchemaAndValue};
 
 /// A record with decoded key, value and headers: what transforms change.
@@ -51,6 +52,8 @@ pub struct SourceRecord {
     pub source_partition: Map,
     /// Where in that part to go on after this record.
     pub source_offset: Map,
+    /// The fetched records that this one stands for; see [`SourceRecord::of_batch`].
+    pub batch: Option<SourceBatch>,
 }
 
 impl SourceRecord {

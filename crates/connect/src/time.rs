@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use crate::limits::{RETRY_PAUSE, RETRY_PAUSE_MAX};
 
-pub(crate) fn now_ms() -> i64 {
+/// Returns the milliseconds since 1970, as records have them.
+pub fn now_ms() -> i64 {
     jiff::Timestamp::now().as_millisecond()
 }
 

@@ -35,7 +35,7 @@ pub async fn run(settings: Settings, plugins: Plugins) -> Result<(), Error> {
 ///
 /// Dropping it cancels its tasks as a crash would. [`Worker::stop`] commits their offsets first.
 pub struct Worker {
-    herder: Arc<Herder>,
+    pub(crate) herder: Arc<Herder>,
     admin_url: Option<String>,
     background: Vec<Background>,
     /// Dropping the sender makes the member leave its group.
@@ -59,8 +59,11 @@ impl Worker {
     /// Starts a worker that shares the connectors of its `group.id` with others. Returns once it has joined
     /// the group.
     pub async fn distributed(settings: Settings, plugins: Plugins) -> Result<Self, Error> {
-        let mut worker = Box::pin(Self::start(WorkerSettings::new(&settings, false)?, plugins)).await?;
-        let mut membership = Membership::new(Arc::clone(&worker.herder))?;
+        Box::pin(Self::start(WorkerSettings::new(&settings, false)?, plugins)).await?.join_group().await
+    }
+
+    pub(crate) async fn join_group(mut self) -> Result<Self, Error> {
+        let mut membership = Membership::new(Arc::clone(&self.herder))?;
         let ((leave, left), (refuse, refused)) = (oneshot::channel(), oneshot::channel());
         let member = Background::spawn(Box::pin(async move {
             tokio::select! {
@@ -68,11 +71,11 @@ impl Worker {
                 _ = left => membership.leave().await,
             }
         }));
-        worker.membership = Some((member, leave));
-        let mut role = worker.herder.role.subscribe();
+        self.membership = Some((member, leave));
+        let mut role = self.herder.role.subscribe();
         tokio::select! {
             Ok(error) = refused => Err(error),
-            _ = role.wait_for(|role| role.rebalances > 0) => Ok(worker),
+            _ = role.wait_for(|role| role.rebalances > 0) => Ok(self),
         }
     }
 
@@ -84,14 +87,19 @@ impl Worker {
     async fn start(settings: WorkerSettings, plugins: Plugins) -> Result<Self, Error> {
         runner::check_worker_converters(&plugins, &settings.config)?;
         let listeners = Listeners::bind(&settings.config).await?;
-        let herder =
-            Herder::open(settings, plugins, listeners.advertised_scheme, listeners.worker_id()).await?;
-        let (admin_url, mut background) = (listeners.admin_url(), listeners.serve(&herder)?);
+        let mut worker = Self::over(Herder::open(settings, plugins, listeners.address()).await?);
+        worker.admin_url = listeners.admin_url();
+        worker.background.extend(listeners.serve(&worker.herder)?);
+        Ok(worker)
+    }
+
+    /// Returns a worker without listeners that is not yet in a group.
+    pub(crate) fn over(herder: Arc<Herder>) -> Self {
         let own = Arc::clone(&herder);
-        background.push(Background::spawn(Box::pin(async move {
+        let background = vec![Background::spawn(Box::pin(async move {
             tokio::join!(own.follow_changes(), own.keep_house());
-        })));
-        Ok(Self { herder, admin_url, background, membership: None })
+        }))];
+        Self { herder, admin_url: None, background, membership: None }
     }
 
     /// Returns the advertised URL of the REST API.

@@ -81,6 +81,7 @@ pub(crate) enum ExactlyOnce {
 }
 
 /// Checked settings. Those that are read only at start-up stay in `config`.
+#[derive(Clone)]
 pub(crate) struct WorkerSettings {
     pub(crate) config: Config,
     pub(crate) is_standalone: bool,

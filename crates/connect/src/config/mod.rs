@@ -12,6 +12,7 @@ pub use self::parse::FromSetting;
 pub(crate) use self::parse::items;
 pub use self::validate::{ConfigValue, Report};
 use crate::Error;
+pub use crate::transforms::patterns::whole as whole_pattern;
 
 /// Settings as they were written: names and values.
 pub type Settings = BTreeMap<String, String>;

@@ -29,6 +29,18 @@ use crate::store::statuses::{State, Status, StatusStore};
 use crate::worker_settings::{ExactlyOnce, WorkerSettings};
 use crate::{Context, Error, Plugins};
 
+/// The start of the URL of a dedicated worker that takes no requests, as MirrorMaker advertises it.
+pub(crate) const NO_URL: &str = "NOTUSED";
+
+/// The names under which other workers know a worker.
+#[derive(Clone)]
+pub(crate) struct Address {
+    pub(crate) id: String,
+    pub(crate) url: String,
+    /// The segments before the path of each request between the workers of its group.
+    pub(crate) namespace: Vec<String>,
+}
+
 pub(crate) struct Herder {
     pub(crate) settings: WorkerSettings,
     pub(crate) plugins: Plugins,
@@ -44,6 +56,7 @@ pub(crate) struct Herder {
     pub(crate) rejoin: Notify,
     pub(crate) loggers: Mutex<Loggers>,
     pub(crate) metrics: Metrics,
+    namespace: Vec<String>,
     is_cancelled: watch::Sender<bool>,
     offsets: Arc<OffsetStore>,
     writer: tokio::sync::Mutex<Writer>,
@@ -105,8 +118,7 @@ impl Herder {
     pub(crate) async fn open(
         settings: WorkerSettings,
         plugins: Plugins,
-        scheme: &str,
-        id: String,
+        Address { id, url, namespace }: Address,
     ) -> Result<Arc<Self>, Error> {
         let clients = Clients { worker: &settings, connector: None };
         let cluster = clients.admin(&settings.group)?.describe_cluster(false).await;
@@ -118,7 +130,6 @@ impl Herder {
             StatusStore::open(clients),
             OffsetStore::open(clients)
         )?;
-        let url = format!("{scheme}://{id}/");
         let is_leader = settings.is_standalone;
         let loggers = Mutex::new(Loggers::new(&plugins, configs.state().offset));
         Ok(Arc::new(Self {
@@ -138,6 +149,7 @@ impl Herder {
             plugins,
             id,
             url,
+            namespace,
             cluster_id,
             configs,
             statuses,

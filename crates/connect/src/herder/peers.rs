@@ -5,10 +5,12 @@ use reqwest::Method;
 use ring::hmac;
 use serde_json::{Value, json};
 
-use super::{Herder, Refusal};
+use super::{Herder, NO_URL, Refusal};
 use crate::config::Settings;
 use crate::limits::REQUEST_TIMEOUT;
 use crate::rest::{self, RestClient};
+use crate::store::config_state::task_records;
+use crate::worker_settings::ExactlyOnce;
 use crate::{Context, Error};
 
 pub(crate) const SIGNATURE_HEADER: &str = "x-connect-authorization";
@@ -27,6 +29,12 @@ impl Herder {
     /// Has the leader commit a connector's task configs.
     pub(crate) async fn publish_tasks(&self, name: &str, tasks: &[Settings]) -> Result<(), Error> {
         match self.lead().await {
+            // This leader takes no requests. Only the fencing of exactly-once depends on a single writer.
+            Err(Refusal::Forward(Some(url)))
+                if url.starts_with(NO_URL) && self.settings.exactly_once == ExactlyOnce::Disabled =>
+            {
+                self.configs.write(None, &task_records(name, tasks)).await
+            }
             Err(Refusal::Forward(Some(url))) => {
                 self.call(&url, Method::POST, &["connectors", name, "tasks"], Some(json!(tasks))).await
             }
@@ -52,8 +60,14 @@ impl Herder {
         path: &[&str],
         body: Option<Value>,
     ) -> Result<(), Error> {
+        if url.starts_with(NO_URL) {
+            return Err(Error::config(
+                "exactly-once on several nodes needs dedicated.mode.enable.internal.rest=true on all of them",
+            ));
+        }
+        let path: Vec<_> = self.namespace.iter().map(String::as_str).chain(path.iter().copied()).collect();
         let client = RestClient::over(self.http()?, url)?;
-        let mut request = client.request(method, path, "", body.as_ref());
+        let mut request = client.request(method, &path, "", body.as_ref());
         let algorithm: String = self.settings.config.get("inter.worker.signature.algorithm")?;
         if let Some(key) = self.signing_key(&algorithm) {
             let signature =

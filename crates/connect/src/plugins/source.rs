@@ -8,7 +8,7 @@ use std::sync::Arc;
 use crate::config::{Config, Report, Settings};
 use crate::data::Map;
 use crate::source::{RecordMetadata, SourceConnector, SourceConnectorContext, SourceTask, SourceTaskContext};
-use crate::{Error, SourceRecord};
+use crate::{Copied, Error, MetricSource, SourceRecord, TopicPartition};
 
 pub(crate) type Later<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
@@ -44,6 +44,8 @@ pub(crate) trait StartedConnector: Send + Sync {
 pub(crate) trait SourceTaskHandle: Send {
     fn poll(&mut self) -> Later<'_, Result<Vec<SourceRecord>, Error>>;
     fn commit_record(&mut self, record: &SourceRecord, delivered: Option<RecordMetadata>);
+    fn commit_copies(&mut self, from: &TopicPartition, copies: &[Copied]);
+    fn metrics(&self) -> Option<Arc<dyn MetricSource>>;
     fn commit(&mut self) -> Later<'_, Result<(), Error>>;
     fn stop(&mut self) -> Later<'_, ()>;
 }
@@ -119,6 +121,14 @@ impl<T: SourceTask> SourceTaskHandle for Task<T> {
 
     fn commit_record(&mut self, record: &SourceRecord, delivered: Option<RecordMetadata>) {
         self.0.commit_record(record, delivered);
+    }
+
+    fn commit_copies(&mut self, from: &TopicPartition, copies: &[Copied]) {
+        self.0.commit_copies(from, copies);
+    }
+
+    fn metrics(&self) -> Option<Arc<dyn MetricSource>> {
+        self.0.metrics()
     }
 
     fn commit(&mut self) -> Later<'_, Result<(), Error>> {

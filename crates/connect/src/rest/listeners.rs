@@ -3,22 +3,31 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use axum::extract::Request;
 use axum::handler::HandlerWithoutStateExt;
+use axum::response::Response;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use tokio::net::TcpListener;
+use tokio::sync::watch;
 
 use super::https::HttpsListener;
+use super::node::NodeApi;
 use super::{Api, Guard, ResponseHeaders};
 use crate::background::Background;
 use crate::config::Config;
-use crate::herder::Herder;
+use crate::dedicated::NodeState;
+use crate::herder::{Address, Herder};
 use crate::{Context, Error};
+
+type Handler = Arc<dyn Fn(Request) -> BoxFuture<'static, Response> + Send + Sync>;
 
 /// Bound sockets. Connections wait in their backlog until the worker has started.
 pub(crate) struct Listeners {
     regular: Vec<Listener>,
     /// `None` if the regular listeners serve `/admin` too.
     admin: Option<Vec<Listener>>,
-    pub(crate) advertised_scheme: &'static str,
+    advertised_scheme: &'static str,
     advertised_host: String,
     advertised_port: u16,
 }
@@ -54,8 +63,9 @@ impl Listeners {
         Ok(Self { advertised_scheme: advertised.scheme, advertised_host, advertised_port, regular, admin })
     }
 
-    pub(crate) fn worker_id(&self) -> String {
-        format!("{}:{}", self.advertised_host, self.advertised_port)
+    pub(crate) fn address(&self) -> Address {
+        let id = format!("{}:{}", self.advertised_host, self.advertised_port);
+        Address { url: format!("{}://{id}/", self.advertised_scheme), id, namespace: Vec::new() }
     }
 
     pub(crate) fn admin_url(&self) -> Option<String> {
@@ -78,20 +88,57 @@ impl Listeners {
                 scheme: listener.scheme,
                 serves_connectors: is_regular,
                 serves_admin: is_combined || !is_regular,
-                guard: Guard::new(
-                    config,
-                    [&listener.host, &self.advertised_host],
-                    listener.address.ip().is_loopback(),
-                )?,
+                guard: listener.guard(config, &self.advertised_host)?,
                 headers: if is_regular { ResponseHeaders::new(config)? } else { ResponseHeaders::default() },
             });
             let setting = if is_regular { "listeners" } else { "admin.listeners" };
-            servers.push(match listener.scheme {
-                "https" => serve_on(HttpsListener::new(listener.socket, config, setting)?, api),
-                _ => serve_on(listener.socket, api),
-            });
+            let handler: Handler = Arc::new(move |request| Arc::clone(&api).serve(request).boxed());
+            servers.push(listener.serve(config, setting, handler, Arc::clone(herder).cancelled().boxed())?);
         }
         Ok(servers)
+    }
+
+    /// Serves a dedicated node until `stopping` is dropped.
+    pub(crate) fn serve_node(
+        self,
+        config: &Config,
+        node: &Arc<NodeState>,
+        stopping: &watch::Sender<()>,
+    ) -> Result<Vec<Background>, Error> {
+        let serve = |listener: Listener| {
+            let api = Arc::new(NodeApi {
+                node: Arc::clone(node),
+                guard: listener.guard(config, &self.advertised_host)?,
+            });
+            let handler: Handler = Arc::new(move |request| Arc::clone(&api).serve(request).boxed());
+            let mut stopping = stopping.subscribe();
+            listener.serve(
+                config,
+                "listeners",
+                handler,
+                Box::pin(async move { _ = stopping.changed().await }),
+            )
+        };
+        self.regular.into_iter().map(serve).collect()
+    }
+}
+
+impl Listener {
+    fn guard(&self, config: &Config, advertised_host: &str) -> Result<Guard, Error> {
+        Guard::new(config, [&self.host, advertised_host], self.address.ip().is_loopback())
+    }
+
+    fn serve(
+        self,
+        config: &Config,
+        setting: &str,
+        handler: Handler,
+        cancelled: BoxFuture<'static, ()>,
+    ) -> Result<Background, Error> {
+        Ok(match self.scheme {
+            "https" => serve_on(HttpsListener::new(self.socket, config, setting)?, handler, cancelled),
+            _ => serve_on(self.socket, handler, cancelled),
+        })
     }
 }
 
@@ -120,9 +167,12 @@ fn parse(url: &str) -> Option<(&'static str, &str, u16)> {
     ))
 }
 
-fn serve_on(socket: impl axum::serve::Listener<Addr = SocketAddr>, api: Arc<Api>) -> Background {
-    let cancelled = Arc::clone(&api.herder).cancelled();
-    let service = (move |request| api.serve(request)).into_make_service();
+fn serve_on(
+    socket: impl axum::serve::Listener<Addr = SocketAddr>,
+    handler: Handler,
+    cancelled: BoxFuture<'static, ()>,
+) -> Background {
+    let service = (move |request: Request| handler(request)).into_make_service();
     Background::spawn(Box::pin(async move {
         // It never fails: errors of accepting are retried.
         let _ = axum::serve(socket, service).with_graceful_shutdown(cancelled).await;

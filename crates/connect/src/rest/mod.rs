@@ -10,6 +10,7 @@ mod guard;
 mod https;
 mod lifecycle;
 mod listeners;
+mod node;
 mod offsets;
 mod path;
 mod plugins;
@@ -23,6 +24,7 @@ use axum::body::{Body, Bytes, to_bytes};
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
+use futures_util::future::BoxFuture;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
@@ -38,6 +40,7 @@ use crate::job::Job;
 use crate::limits::{BODY_BYTES_MAX, REQUEST_TIMEOUT};
 
 const JSON: &str = "application/json";
+const METRICS: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 type Answer = Result<Response, Refusal>;
 
@@ -63,13 +66,7 @@ impl Api {
     async fn serve(self: Arc<Self>, request: axum::extract::Request) -> Response {
         let (head, body) = request.into_parts();
         let (api, request) = (Arc::clone(&self), head.clone());
-        // A task of its own finishes the request even if the client hangs up.
-        let answering =
-            tokio::spawn(async move { timeout(REQUEST_TIMEOUT, api.answer(request, body)).await });
-        let mut response = match answering.await {
-            Ok(answered) => answered.unwrap_or_else(|_| error(500, "Request timed out")),
-            Err(panic) => error(500, &panic.to_string()),
-        };
+        let mut response = finish(Box::pin(async move { api.answer(request, body).await })).await;
         if let Some(path) =
             header_text(response.headers(), "location").and_then(|it| Some(&it[it.find("/connectors/")?..]))
         {
@@ -95,13 +92,28 @@ impl Api {
         if !(if is_admin { self.serves_admin } else { self.serves_connectors }) {
             return routes::http_error(StatusCode::NOT_FOUND);
         }
+        Request::answer(Arc::clone(&self.herder), head, path, body).await
+    }
+}
+
+/// Answers in a task of its own, which finishes the request even if the client hangs up.
+async fn finish(answering: BoxFuture<'static, Response>) -> Response {
+    match tokio::spawn(timeout(REQUEST_TIMEOUT, answering)).await {
+        Ok(answered) => answered.unwrap_or_else(|_| error(500, "Request timed out")),
+        Err(panic) => error(500, &panic.to_string()),
+    }
+}
+
+impl Request {
+    /// Answers a request that has passed the guard.
+    async fn answer(herder: Arc<Herder>, head: Parts, path: Vec<String>, body: Body) -> Response {
         let Ok(body) = to_bytes(body, BODY_BYTES_MAX).await else {
             return error(
                 413,
                 &format!("The request's body is incomplete or larger than {BODY_BYTES_MAX} bytes"),
             );
         };
-        let request = Request { herder: Arc::clone(&self.herder), head, path, body };
+        let request = Self { herder, head, path, body };
         let answer = match routes::dispatch(&request).await {
             Err(Refusal::Forward(Some(url))) => request.forward(&url).await,
             answer => answer,
@@ -115,9 +127,7 @@ impl Api {
             ),
         })
     }
-}
 
-impl Request {
     /// Returns the connector or plug-in that the path names.
     fn name(&self) -> &str {
         &self.path[1]

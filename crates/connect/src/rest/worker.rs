@@ -2,7 +2,8 @@
 
 use serde_json::json;
 
-use super::{Answer, Request, empty, reply, text};
+use super::{Answer, METRICS, Request, empty, reply, text};
+use crate::Samples;
 use crate::herder::Refusal;
 use crate::plugins::KAFKA_VERSION;
 use crate::store::config_state::log_level_record;
@@ -26,7 +27,9 @@ pub(super) async fn health(request: &Request) -> Answer {
 }
 
 pub(super) async fn metrics(request: &Request) -> Answer {
-    Ok(text(200, "text/plain; version=0.0.4; charset=utf-8", crate::metrics::render(&request.herder)))
+    let mut samples = Samples::default();
+    crate::metrics::collect(&request.herder, &[], &mut samples);
+    Ok(text(200, METRICS, samples.to_string()))
 }
 
 pub(super) async fn loggers(request: &Request) -> Answer {

@@ -54,6 +54,15 @@ impl Pipeline {
         })
     }
 
+    /// Whether bytes come out as they go in.
+    pub(super) fn keeps_bytes(&self, has_headers: bool) -> bool {
+        let is_plain = |it: &Conversion| it.class == "org.apache.kafka.connect.converters.ByteArrayConverter";
+        self.transforms.is_empty()
+            && is_plain(&self.key)
+            && is_plain(&self.value)
+            && (!has_headers || is_plain(&self.header))
+    }
+
     /// Returns `None` if a transform drops the record.
     pub(super) fn encode(&self, record: Record) -> Result<Option<Encoded>, Failure> {
         let Some(record) = self.transform(record, None)? else { return Ok(None) };

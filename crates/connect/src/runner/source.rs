@@ -76,6 +76,7 @@ pub(super) async fn run(run: &mut Run, factory: &dyn SourceFactory, parts: TaskP
         boundaries,
         commit_interval,
     };
+    *source.run.counters.own.lock() = source.task.metrics();
     let ended = source.pump().await;
     if let Err(error) = source.finish().await {
         tracing::warn!("task {} will read its last records again: {error}", source.run.job);
@@ -222,9 +223,7 @@ impl Source<'_> {
             }
             settled?;
         } else if self.has_uncommitted {
-            let mut latest = LatestOffsets::default();
-            self.writer.in_flight.iter().for_each(|it| latest.note(&it.partition, it.offset.clone()));
-            self.offsets.commit(Some(&self.writer.producer), &latest.list()).await?;
+            self.offsets.commit(Some(&self.writer.producer), &self.writer.offsets_in_flight()).await?;
             self.settle()?;
         }
         self.acknowledged = LatestOffsets::default();

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use klamm_client::{Delivered, Delivery, DeliveryError, ErrorCode, ProducerRecord, SendError};
+use klamm_client::{Delivered, Delivery, DeliveryError, ErrorCode, ProducerRecord, Records, SendError};
 
 use super::pipeline::{Encoded, Failure, Pipeline};
 use super::topic_creation::TopicCreation;
@@ -12,8 +12,9 @@ use crate::clients::{OwnedProducer, broker_error};
 use crate::data::Map;
 use crate::metrics::Counter;
 use crate::plugins::SourceTaskHandle;
+use crate::source::unpack;
 use crate::store::offsets::{SourceOffset, map_to_json};
-use crate::{Error, Record, RecordMetadata, SourceRecord};
+use crate::{Context, Copied, Error, Record, RecordMetadata, SourceRecord, TopicPartition};
 
 pub(super) struct SourceWriter {
     pub(super) producer: OwnedProducer,
@@ -24,40 +25,50 @@ pub(super) struct SourceWriter {
 }
 
 pub(super) struct InFlight {
-    pub(super) partition: Map,
-    pub(super) offset: Map,
+    origin: Origin,
     /// `None` if the record was dropped or skipped.
     pub(super) delivery: Option<Delivery>,
 }
 
+enum Origin {
+    Record {
+        partition: Map,
+        offset: Map,
+    },
+    /// A record of a fetched batch, with its offset there.
+    Batch(Arc<BatchOrigin>, i64),
+}
+
+struct BatchOrigin {
+    partition: Map,
+    fetched_from: TopicPartition,
+}
+
+impl InFlight {
+    /// Returns the record's offset if it is of this batch.
+    fn offset_in(&self, batch: &Arc<BatchOrigin>) -> Option<i64> {
+        match &self.origin {
+            Origin::Batch(own, offset) if Arc::ptr_eq(own, batch) => Some(*offset),
+            _ => None,
+        }
+    }
+}
+
+/// The topic that was created and noted last.
+type Prepared = Option<Arc<str>>;
+
 impl SourceWriter {
     pub(super) async fn send(&mut self, run: &Run, records: Vec<SourceRecord>) -> Result<(), Error> {
-        run.counters.add(Counter::Polled, records.len());
-        let mut last_topic = None;
-        for SourceRecord { record, source_partition, source_offset } in records {
-            let original = self.tolerance.needs_original().then(|| Box::new(record.clone()));
-            let encoded = match self.pipeline.encode(record) {
-                Ok(encoded) => encoded,
-                Err(failure) => self.recover(failure, original).await?,
-            };
-            let mut delivery = None;
-            if let Some(Encoded { topic, partition, raw }) = encoded {
-                if last_topic.as_ref() != Some(&topic) {
-                    self.prepare(run, last_topic.insert(Arc::clone(&topic))).await?;
-                }
-                let headers = raw.headers();
-                match self.producer.send(ProducerRecord { partition, ..raw.to_topic(&topic, &headers) }).await
-                {
-                    Ok(sent) => delivery = Some(sent),
-                    Err(error) => self.refused(run, send_error(error))?,
-                }
+        let (mut prepared, before) = (None, self.in_flight.len());
+        for SourceRecord { record, source_partition: partition, source_offset: offset, batch } in records {
+            if let Some(batch) = batch {
+                self.send_batch(run, &batch.0, &record, partition, &mut prepared).await?;
+            } else {
+                let delivery = self.send_record(run, record, &mut prepared).await?;
+                self.in_flight.push_back(InFlight { origin: Origin::Record { partition, offset }, delivery });
             }
-            self.in_flight.push_back(InFlight {
-                partition: source_partition,
-                offset: source_offset,
-                delivery,
-            });
         }
+        run.counters.add(Counter::Polled, self.in_flight.len() - before);
         Ok(())
     }
 
@@ -68,31 +79,131 @@ impl SourceWriter {
         task: &mut dyn SourceTaskHandle,
         done: &mut LatestOffsets,
     ) -> Result<(), Error> {
-        let (mut record, mut written) = (SourceRecord::default(), 0);
+        let (mut record, mut copies) = (SourceRecord::default(), Vec::new());
         while let Some(oldest) = self.in_flight.front() {
             let metadata = match oldest.delivery.as_ref().map(Delivery::try_get) {
                 None => None,
                 Some(None) => break,
-                Some(Some(Ok(Delivered { partition, offset, timestamp_ms }))) => {
-                    Some(RecordMetadata { partition, offset, timestamp_ms })
-                }
+                Some(Some(Ok(delivered))) => Some(metadata(delivered)),
                 Some(Some(Err(error))) => self.refused(run, delivery_error(&error)).map(|()| None)?,
             };
-            let Some(InFlight { partition, offset, .. }) = self.in_flight.pop_front() else { break };
-            (record.source_partition, record.source_offset) = (partition, offset);
-            task.commit_record(&record, metadata);
-            done.note(&record.source_partition, std::mem::take(&mut record.source_offset));
-            written += usize::from(metadata.is_some());
+            let Some(InFlight { origin, .. }) = self.in_flight.pop_front() else { break };
+            match origin {
+                Origin::Record { partition, offset } => {
+                    (record.source_partition, record.source_offset) = (partition, offset);
+                    task.commit_record(&record, metadata);
+                    done.note(&record.source_partition, std::mem::take(&mut record.source_offset));
+                    run.counters.add(Counter::Written, metadata.is_some().into());
+                }
+                Origin::Batch(batch, source_offset) => {
+                    copies.clear();
+                    copies.extend(metadata.map(|copy| Copied { source_offset, copy }));
+                    copies.extend(std::iter::from_fn(|| self.take_copy(&batch)));
+                    task.commit_copies(&batch.fetched_from, &copies);
+                    done.note(
+                        &batch.partition,
+                        offset_map(copies.last().map_or(source_offset, |it| it.source_offset)),
+                    );
+                    run.counters.add(Counter::Written, copies.len());
+                }
+            }
         }
-        run.counters.add(Counter::Written, written);
         Ok(())
     }
 
-    async fn prepare(&mut self, run: &Run, topic: &str) -> Result<(), Error> {
+    /// Returns the offsets that hold once all records in flight are written.
+    pub(super) fn offsets_in_flight(&self) -> Vec<SourceOffset> {
+        let (mut latest, mut records) = (LatestOffsets::default(), self.in_flight.iter().peekable());
+        while let Some(record) = records.next() {
+            match &record.origin {
+                Origin::Record { partition, offset } => latest.note(partition, offset.clone()),
+                Origin::Batch(batch, _) if records.peek().is_some_and(|it| it.offset_in(batch).is_some()) => {
+                }
+                Origin::Batch(batch, offset) => latest.note(&batch.partition, offset_map(*offset)),
+            }
+        }
+        latest.list()
+    }
+
+    /// Takes the oldest record if it is of this batch and acknowledged.
+    fn take_copy(&mut self, batch: &Arc<BatchOrigin>) -> Option<Copied> {
+        let oldest = self.in_flight.front()?;
+        let source_offset = oldest.offset_in(batch)?;
+        let copy = metadata(oldest.delivery.as_ref()?.try_get()?.ok()?);
+        self.in_flight.pop_front().map(|_| Copied { source_offset, copy })
+    }
+
+    async fn send_batch(
+        &mut self,
+        run: &Run,
+        records: &Records,
+        place: &Record,
+        partition: Map,
+        prepared: &mut Prepared,
+    ) -> Result<(), Error> {
+        let batch = Arc::new(BatchOrigin { partition, fetched_from: records.partition().clone() });
+        let (keeps_content, keeps_headers) =
+            (self.pipeline.keeps_bytes(false), self.pipeline.keeps_bytes(true));
+        if keeps_content {
+            self.prepare(run, &place.topic, prepared).await?;
+        }
+        let mut headers = Vec::new();
+        for read in records {
+            let read = read.or_else(|error| {
+                Err(error).context(format!("A record of {} is damaged", batch.fetched_from))
+            })?;
+            let delivery = if keeps_headers || (keeps_content && read.headers.is_empty()) {
+                headers.clear();
+                headers.extend(read.headers);
+                let (topic, partition, key, value) = (&*place.topic, place.partition, read.key, read.value);
+                let timestamp_ms = (read.timestamp >= 0).then_some(read.timestamp);
+                let record = ProducerRecord { topic, partition, timestamp_ms, key, value, headers: &headers };
+                // `send` yields now and then, which would let the batch leave in small pieces.
+                match self.producer.try_send(&record) {
+                    Ok(Some(delivery)) => Some(delivery),
+                    _ => self.produce(run, record).await?,
+                }
+            } else {
+                self.send_record(run, unpack(place, &read), prepared).await?
+            };
+            self.in_flight
+                .push_back(InFlight { origin: Origin::Batch(Arc::clone(&batch), read.offset), delivery });
+        }
+        Ok(())
+    }
+
+    async fn send_record(
+        &mut self,
+        run: &Run,
+        record: Record,
+        prepared: &mut Prepared,
+    ) -> Result<Option<Delivery>, Error> {
+        let original = self.tolerance.needs_original().then(|| Box::new(record.clone()));
+        let encoded = match self.pipeline.encode(record) {
+            Ok(encoded) => encoded,
+            Err(failure) => self.recover(failure, original).await?,
+        };
+        let Some(Encoded { topic, partition, raw }) = encoded else { return Ok(None) };
+        self.prepare(run, &topic, prepared).await?;
+        let headers = raw.headers();
+        self.produce(run, ProducerRecord { partition, ..raw.to_topic(&topic, &headers) }).await
+    }
+
+    async fn produce(&self, run: &Run, record: ProducerRecord<'_>) -> Result<Option<Delivery>, Error> {
+        match self.producer.send(record).await {
+            Ok(delivery) => Ok(Some(delivery)),
+            Err(error) => self.refused(run, send_error(error)).map(|()| None),
+        }
+    }
+
+    async fn prepare(&mut self, run: &Run, topic: &Arc<str>, prepared: &mut Prepared) -> Result<(), Error> {
+        if prepared.as_ref() == Some(topic) {
+            return Ok(());
+        }
         if let Some(topics) = &mut self.topics {
             topics.ensure(topic).await?;
         }
-        run.note_topic(topic).await;
+        run.note_topic(prepared.insert(Arc::clone(topic))).await;
         Ok(())
     }
 
@@ -117,6 +228,14 @@ impl SourceWriter {
         let class = "org.apache.kafka.connect.runtime.WorkerSourceTask".to_owned();
         self.tolerance.skip(Failure { stage: "KAFKA_PRODUCE", class, error }, &"a produced record")
     }
+}
+
+fn metadata(Delivered { partition, offset, timestamp_ms }: Delivered) -> RecordMetadata {
+    RecordMetadata { partition, offset, timestamp_ms }
+}
+
+fn offset_map(offset: i64) -> Map {
+    Map::from([("offset", offset.into())])
 }
 
 fn send_error(error: SendError) -> Error {

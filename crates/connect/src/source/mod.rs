@@ -1,14 +1,18 @@
 //! Source connectors: they bring records into topics.
 
+mod batch;
 mod context;
 
 use std::future::Future;
+use std::sync::Arc;
 
+pub(crate) use self::batch::unpack;
+pub use self::batch::{Copied, SourceBatch};
 pub(crate) use self::context::Boundary;
 pub use self::context::{OffsetReader, SourceConnectorContext, SourceTaskContext, TransactionContext};
 use crate::config::{Config, ConfigDef, Report, Settings};
 use crate::data::Map;
-use crate::{Error, SourceRecord};
+use crate::{Error, MetricSource, SourceRecord, TopicPartition};
 
 /// A source connector: it divides the work among tasks, which do it.
 ///
@@ -76,6 +80,15 @@ pub trait SourceTask: Sized + Send + 'static {
     /// The record is in its topic, or was dropped or skipped (`None`). Calls come in the order of `poll`, and
     /// the record has only its source partition and offset left.
     fn commit_record(&mut self, _record: &SourceRecord, _delivered: Option<RecordMetadata>) {}
+
+    /// The same for the records of batches that were fetched from a partition. Dropped and skipped ones are
+    /// left out.
+    fn commit_copies(&mut self, _from: &TopicPartition, _copies: &[Copied]) {}
+
+    /// Returns the task's own metrics for `/metrics`. It is called once, after `start`.
+    fn metrics(&self) -> Option<Arc<dyn MetricSource>> {
+        None
+    }
 
     /// The offsets of all records for which `commit_record` was called are stored now: the source may forget
     /// them.

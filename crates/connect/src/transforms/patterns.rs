@@ -18,8 +18,8 @@ pub(crate) fn setting(name: &str) -> Setting {
     )
 }
 
-/// Compiles a pattern that matches only whole texts.
-pub(crate) fn whole(pattern: &str) -> Result<Regex, Error> {
+/// Compiles a pattern in Java's syntax that matches only whole texts.
+pub fn whole(pattern: &str) -> Result<Regex, Error> {
     compile(&format!("^(?:{})$", unquoted(pattern)))
 }
 

@@ -21,18 +21,29 @@ pub(crate) fn for_connector(plugin: &Plugin) -> ConfigDef {
 }
 
 pub(super) fn for_any_connector(plugin: &Plugin) -> ConfigDef {
-    let parts = [
-        identity(plugin),
-        converter("Key", 6),
-        converter("Value", 8),
-        converter("Header", 10),
-        processing(),
-        errors(),
-    ];
-    parts.into_iter().flatten().fold(ConfigDef::new(), ConfigDef::define)
+    ConfigDef::of_every_connector().define(version_of(connector_version(), plugin))
 }
 
-fn identity(plugin: &Plugin) -> Vec<Setting> {
+impl ConfigDef {
+    /// Returns the settings that Connect itself has for every connector, such as `name` and `tasks.max`.
+    pub fn of_every_connector() -> Self {
+        let parts = [
+            identity(),
+            converter("Key", 6),
+            converter("Value", 8),
+            converter("Header", 10),
+            processing(),
+            errors(),
+        ];
+        parts.into_iter().flatten().fold(Self::new(), Self::define)
+    }
+}
+
+fn connector_version() -> Setting {
+    version("connector.plugin.version").shown(COMMON, 3, Width::Medium, "Connector version")
+}
+
+fn identity() -> Vec<Setting> {
     vec![
         Setting::string("name")
             .check(check_name)
@@ -43,12 +54,7 @@ fn identity(plugin: &Plugin) -> Vec<Setting> {
             .importance(High)
             .shown(COMMON, 2, Width::Long, "Connector class")
             .doc("The plug-in to run, by class name or short name."),
-        version_of(version("connector.plugin.version"), plugin).shown(
-            COMMON,
-            3,
-            Width::Medium,
-            "Connector version",
-        ),
+        connector_version(),
         Setting::int("tasks.max")
             .default("1")
             .at_least(1)
