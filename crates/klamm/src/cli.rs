@@ -13,6 +13,7 @@ use crate::consume::Consume;
 use crate::format::Format;
 use crate::group::GroupCommand;
 use crate::log::LogCommand;
+use crate::mirror::Mirror;
 use crate::partition::PartitionCommand;
 use crate::produce::Produce;
 use crate::quorum::QuorumCommand;
@@ -63,6 +64,7 @@ pub(crate) enum Command {
     Produce(Produce),
     Consume(Consume),
     Connect(Connect),
+    Mirror(Mirror),
     #[command(subcommand)]
     Group(GroupCommand),
     #[command(subcommand)]

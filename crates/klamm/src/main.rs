@@ -26,6 +26,7 @@ mod group;
 mod kafka_flags;
 mod log;
 mod logging;
+mod mirror;
 mod opentelemetry;
 mod output;
 mod partition;
@@ -85,6 +86,7 @@ fn run(command: &Command, verbose: u8) -> Result<(), Failure> {
         Command::Produce(command) => block_on(command.run()),
         Command::Consume(command) => block_on(command.run()),
         Command::Connect(command) => command.run(),
+        Command::Mirror(command) => command.run(),
         Command::Group(command) => block_on(noting_delay(command.run())),
         Command::Streams(command) => block_on(noting_delay(command.run())),
         Command::Transaction(command) => block_on(noting_delay(command.run())),

@@ -129,9 +129,10 @@ fn member(package: &Value) -> Member {
     let text = |value: &Value| value.as_str().unwrap().to_owned();
     let own = |name: String| name.strip_prefix("klamm-").map(str::to_owned).unwrap_or(name);
     let dependencies = package["dependencies"].as_array().unwrap();
-    // Tests of the programs above the client start a broker in their own process.
+    // Tests of the programs above the client start a broker in their own process. Connect's
+    // recordings also ask for MirrorMaker's connectors.
     let is_test_broker = |it: &Value| {
-        let is_part = it["name"] == "klamm-broker" || it["name"] == "klamm-log";
+        let is_part = ["klamm-broker", "klamm-log", "klamm-mirror"].iter().any(|name| it["name"] == *name);
         it["kind"] == "dev"
             && (it["name"] == "klamm-embedded" || package["name"] == "klamm-connect" && is_part)
     };

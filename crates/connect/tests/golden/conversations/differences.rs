@@ -4,10 +4,8 @@
 use regex::Regex;
 use serde_json::{Value, json};
 
-use super::{Scenario, flaky, text};
+use super::{Scenario, text};
 use crate::broker::items;
-
-const MIRROR: &str = "org.apache.kafka.connect.mirror.";
 
 /// Returns the pattern that a recorded text has to match.
 pub(super) fn of_text(recorded: &str) -> String {
@@ -34,21 +32,11 @@ pub(super) fn of_text(recorded: &str) -> String {
     recorded.to_owned()
 }
 
-/// Whether a request is about MirrorMaker's connectors, which are not part of this crate.
-pub(super) fn is_about_mirror(request: &Value) -> bool {
-    request.to_string().contains("Mirror")
-        && !flaky::plugins().iter().any(|it| it.class().starts_with(MIRROR))
-}
-
-/// Takes the plug-ins that only one side has out of lists: MirrorMaker's, and the test's own.
+/// Takes the test's own plug-ins out of lists.
 pub(super) fn drop_foreign_plugins(body: &mut Value) {
     match body {
         Value::Array(list) => {
-            list.retain(|it| {
-                ![MIRROR, "golden."]
-                    .iter()
-                    .any(|package| text(it.get("class").unwrap_or(it)).starts_with(package))
-            });
+            list.retain(|it| !text(it.get("class").unwrap_or(it)).starts_with("golden."));
             list.iter_mut().for_each(drop_foreign_plugins);
         }
         Value::Object(members) => members.values_mut().for_each(drop_foreign_plugins),

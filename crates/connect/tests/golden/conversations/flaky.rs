@@ -11,6 +11,7 @@ use klamm_connect::{
 
 pub(super) fn plugins() -> Plugins {
     Plugins::built_in()
+        .with_all(klamm_mirror::plugins())
         .with(Plugin::sink::<FlakySink>("golden.FlakySink").version("1.0"))
         .with(Plugin::transform::<FlakyTransform>("golden.FlakyTransform"))
 }

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::differences::{drop_foreign_plugins, is_about_mirror};
+use super::differences::drop_foreign_plugins;
 use super::http::{exchange, parse_body};
 use super::likeness::{alike, within};
 use super::{Scenario, text};
@@ -11,7 +11,7 @@ use crate::broker::{eventually, items};
 impl Scenario {
     pub(super) async fn request(&self, step: &Value) -> Result<(), String> {
         let request = &step["request"];
-        if step["race"] == true || is_about_mirror(request) {
+        if step["race"] == true {
             return Ok(());
         }
         let address = request["worker"].as_str().unwrap_or(&self.marks["<worker>"]);

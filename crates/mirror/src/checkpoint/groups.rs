@@ -1,0 +1,89 @@
+//! Reads the offsets of consumer groups, and commits their translations on the target.
+
+use std::collections::BTreeMap;
+
+use futures_util::future::join_all;
+use klamm_client::{Admin, AdminError, ErrorCode, GroupOffset, TopicPartition};
+use klamm_connect::{Context, Error};
+
+use super::Checkpoints;
+use crate::Flow;
+use crate::limits::LOOKUPS_MAX;
+
+pub(crate) type Committed = BTreeMap<TopicPartition, GroupOffset>;
+
+/// The outcome of [`sync_group`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum GroupSync {
+    /// So many offsets were committed. The others were at their checkpoints or beyond.
+    Moved(usize),
+    /// The group has members on the target, so its offsets are theirs.
+    Active,
+}
+
+/// Commits a group's checkpoints on the target. No offset moves backwards.
+pub async fn sync_group(target: &Admin, group: &str, checkpoints: &Checkpoints) -> Result<GroupSync, Error> {
+    let (current, mut ahead) = (committed(target, group).await?, Committed::new());
+    for checkpoint in checkpoints.of_group(group) {
+        let (offset, metadata) = (checkpoint.offsets.downstream, checkpoint.metadata.clone());
+        if current.get(&checkpoint.partition).is_none_or(|it| it.offset < offset) {
+            ahead.insert(checkpoint.partition.clone(), GroupOffset { offset, leader_epoch: None, metadata });
+        }
+    }
+    let (mut moved, failed) = (0, format!("cannot commit the offsets of group {group}"));
+    if ahead.is_empty() {
+        return Ok(GroupSync::Moved(0));
+    }
+    let outcomes: Vec<_> = match target.alter_group_offsets(group, &ahead).await {
+        Err(AdminError::Refused { refusal, .. }) => vec![Err(refusal)],
+        answer => answer.context(&failed)?.into_iter().map(|(_, outcome)| outcome).collect(),
+    };
+    for outcome in outcomes {
+        match outcome.as_ref().map_err(|refusal| refusal.code) {
+            Err(ErrorCode::UNKNOWN_MEMBER_ID) => return Ok(GroupSync::Active),
+            // Checkpoints outlive their topics.
+            Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {}
+            _ => moved += outcome.map(|()| 1).context(&failed)?,
+        }
+    }
+    Ok(GroupSync::Moved(moved))
+}
+
+/// Returns the source's groups that commit offsets, sorted.
+pub(crate) async fn consumer_groups(flow: &Flow, source: &Admin) -> Result<Vec<String>, Error> {
+    let mut groups = source
+        .list_groups(&[], &[])
+        .await
+        .context(format!("cannot list groups on cluster {}", flow.source))?;
+    groups.retain(|group| ["", "consumer", "streams"].contains(&group.protocol_type.as_str()));
+    groups.sort_by(|a, b| a.id.cmp(&b.id));
+    Ok(groups.into_iter().map(|group| group.id).collect())
+}
+
+/// Returns why a group gets no checkpoints.
+pub(crate) fn group_refusal(flow: &Flow, group: &str) -> Option<String> {
+    if !super::has_checkpoints(flow) {
+        Some("gets no checkpoints: emit.checkpoints or emit.offset-syncs is off".to_owned())
+    } else if group.is_empty() || group.contains(',') || group.trim() != group {
+        Some("has a name that cannot stand in a task's list of groups".to_owned())
+    } else {
+        flow.groups.refusal(group)
+    }
+}
+
+pub(crate) async fn committed_offsets(
+    admin: &Admin,
+    groups: &[String],
+) -> BTreeMap<String, Result<Committed, Error>> {
+    let mut all = BTreeMap::new();
+    for chunk in groups.chunks(LOOKUPS_MAX) {
+        let lookups: Vec<_> = chunk.iter().map(|group| committed(admin, group)).collect();
+        let found = join_all(lookups).await;
+        all.extend(chunk.iter().cloned().zip(found));
+    }
+    all
+}
+
+async fn committed(admin: &Admin, group: &str) -> Result<Committed, Error> {
+    admin.list_group_offsets(group, None).await.context(format!("cannot list the offsets of group {group}"))
+}

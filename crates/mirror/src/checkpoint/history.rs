@@ -1,0 +1,86 @@
+//! Translates the offsets of a partition with a bounded selection of its offset syncs.
+//!
+//! There are 64 slots, the newest sync first. Neighbours either hold the same sync, or syncs that are between
+//! a quarter of 2^slot and 2^slot offsets apart. So the error of a translation grows with a group's lag, not
+//! with the partition's age. The selection equals MirrorMaker's, so both write the same checkpoints.
+
+use crate::OffsetPair;
+
+const SLOTS: usize = 64;
+
+/// The kept offset syncs of one partition.
+#[derive(Debug, Clone)]
+pub struct SyncHistory(Box<[Kept; SLOTS]>);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Kept {
+    offsets: OffsetPair,
+    /// Tells apart two syncs with equal offsets.
+    serial: u64,
+}
+
+impl SyncHistory {
+    /// Returns a history of one sync.
+    pub fn new(offsets: OffsetPair) -> Self {
+        Self(Box::new([Kept { offsets, serial: 0 }; SLOTS]))
+    }
+
+    /// Adds the next sync. If the mirror went back on the source, earlier ones are void.
+    pub fn add(&mut self, offsets: OffsetPair) {
+        let (before, slots) = (*self.0, &mut *self.0);
+        let mut filler = Kept { offsets, serial: before[0].serial + 1 };
+        if offsets.upstream < before[0].offsets.upstream {
+            return slots.fill(filler);
+        }
+        slots[0] = filler;
+        // A slot that has become too old takes a displaced sync that fits there, or repeats its neighbour.
+        let mut displaced = 0;
+        for slot in 1..SLOTS {
+            let newer = slots[slot - 1];
+            if is_near(newer, slots[slot], slot - 1) {
+                break;
+            }
+            while displaced < slot {
+                let candidate = before[displaced];
+                let has_room = is_apart(newer, candidate, slot - 1);
+                let fits = has_room
+                    && is_near(newer, candidate, slot - 1)
+                    && slots.get(slot + 1).is_none_or(|older| is_apart(candidate, *older, slot));
+                let is_spent = !has_room || before[displaced + 1] == candidate;
+                if fits {
+                    filler = candidate;
+                }
+                displaced += usize::from(fits || is_spent);
+                if !is_spent {
+                    break;
+                }
+            }
+            slots[slot] = filler;
+        }
+    }
+
+    /// Returns an offset on the target that skips no record from `upstream` on; `None` if all syncs are later.
+    ///
+    /// Past a sync, only the next offset is safe: a transform may have dropped the records in between.
+    pub fn translate(&self, upstream: i64) -> Option<i64> {
+        let sync = self.syncs().find(|sync| sync.upstream <= upstream)?;
+        Some(sync.downstream.saturating_add((upstream > sync.upstream).into()))
+    }
+
+    /// Returns the kept syncs, the newest first.
+    pub fn syncs(&self) -> impl Iterator<Item = OffsetPair> {
+        self.0.chunk_by(Kept::eq).map(|same| same[0].offsets)
+    }
+}
+
+fn is_near(newer: Kept, older: Kept, slot: usize) -> bool {
+    distance(newer, older) <= 1 << slot
+}
+
+fn is_apart(newer: Kept, older: Kept, slot: usize) -> bool {
+    newer == older || distance(newer, older) >= 1 << slot.saturating_sub(2)
+}
+
+fn distance(newer: Kept, older: Kept) -> i64 {
+    newer.offsets.upstream.saturating_sub(older.offsets.upstream)
+}

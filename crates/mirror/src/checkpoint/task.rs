@@ -1,0 +1,160 @@
+//! The task that writes checkpoints and commits them on the target.
+//!
+//! A round takes many requests and a poll may be cancelled at any time, so rounds run in the background.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use klamm_client::{Admin, GroupOffset, TopicPartition};
+use klamm_connect::config::Config;
+use klamm_connect::data::Value;
+use klamm_connect::{
+    Background, Context, Error, MetricSource, RecordMetadata, SourceRecord, SourceTask, SourceTaskContext,
+    now_ms,
+};
+use tokio::sync::mpsc;
+
+use super::{ASSIGNED, Checkpoints, SyncHistory, committed_offsets, sync_group};
+use crate::connector::{Periodic, first_of, internal_record};
+use crate::metrics::{Metric, Summary, TaskMetrics};
+use crate::source_offsets::source_partition;
+use crate::tail::Tail;
+use crate::{CHECKPOINT_CONNECTOR, Checkpoint, Flow, OffsetPair, OffsetSync, Side};
+
+pub(crate) struct CheckpointTask {
+    records: mpsc::Receiver<Vec<SourceRecord>>,
+    metrics: Arc<TaskMetrics>,
+    _rounds: Background,
+}
+
+impl SourceTask for CheckpointTask {
+    async fn start(config: Config, context: SourceTaskContext) -> Result<Self, Error> {
+        let flow = Flow::new(config.settings())?;
+        let earlier = Checkpoints::read(&flow).await;
+        if let Err(error) = &earlier {
+            tracing::warn!("{flow} translates only offsets that are copied from now on: {error}");
+        }
+        let ((side, topic), (output, records)) = (flow.offset_syncs_topic(), mpsc::channel(1));
+        let translator = Translator {
+            groups: config.get(ASSIGNED)?,
+            source: flow.admin(Side::Source)?,
+            target: flow.admin(Side::Target)?,
+            syncs: Tail::new(&flow, side, topic)?,
+            histories: BTreeMap::new(),
+            skips_old_syncs: earlier.is_err(),
+            checkpoints: earlier.unwrap_or_default(),
+            flow: flow.clone(),
+            output,
+        };
+        let rounds = translator
+            .run(Periodic::new(&flow, "emit.checkpoints")?, Periodic::new(&flow, "sync.group.offsets")?);
+        let metrics = TaskMetrics::new(&flow, CHECKPOINT_CONNECTOR, &context)?;
+        Ok(Self { records, metrics, _rounds: Background::spawn(Box::pin(rounds)) })
+    }
+
+    async fn poll(&mut self) -> Result<Vec<SourceRecord>, Error> {
+        self.records.recv().await.ok_or_else(|| Error::new("the translation of offsets has panicked"))
+    }
+
+    fn commit_record(&mut self, record: &SourceRecord, delivered: Option<RecordMetadata>) {
+        let member = |name| record.source_partition.get(name);
+        if let (Some(delivered), Some(Value::String(topic)), Some(&Value::Int32(index))) =
+            (delivered, member("topic"), member("partition"))
+        {
+            let (group, latency) =
+                (member("group").and_then(Value::as_str), Summary::of(now_ms() - delivered.timestamp_ms));
+            self.metrics.record(
+                Metric::CheckpointLatency,
+                &TopicPartition::new(topic, index),
+                group,
+                latency,
+            );
+        }
+    }
+
+    fn metrics(&self) -> Option<Arc<dyn MetricSource>> {
+        Some(self.metrics.clone())
+    }
+}
+
+struct Translator {
+    flow: Flow,
+    groups: Vec<String>,
+    source: Admin,
+    target: Admin,
+    syncs: Tail,
+    histories: BTreeMap<TopicPartition, SyncHistory>,
+    /// Without the earlier checkpoints, an old sync could replace one of them with a lower one.
+    skips_old_syncs: bool,
+    checkpoints: Checkpoints,
+    output: mpsc::Sender<Vec<SourceRecord>>,
+}
+
+impl Translator {
+    async fn run(mut self, mut emit: Periodic, mut sync: Periodic) {
+        loop {
+            tokio::select! {
+                biased;
+                () = emit.due() => emit.done(self.emit().await),
+                () = sync.due() => sync.done(self.sync_groups().await),
+            }
+        }
+    }
+
+    async fn emit(&mut self) -> Result<(), Error> {
+        self.read_syncs().await?;
+        let (mut records, mut problems) = (Vec::new(), Vec::new());
+        for (group, committed) in committed_offsets(&self.source, &self.groups).await {
+            match committed {
+                Ok(offsets) => {
+                    records.extend(offsets.into_iter().filter_map(|it| self.checkpoint(&group, it)))
+                }
+                Err(error) => problems.push(error.to_string()),
+            }
+        }
+        self.output.send(records).await.context("the task has stopped")?;
+        first_of(&problems)
+    }
+
+    async fn read_syncs(&mut self) -> Result<(), Error> {
+        let mut apply = |OffsetSync { partition, offsets }| match self.histories.get_mut(&partition) {
+            Some(history) if !self.skips_old_syncs => history.add(offsets),
+            _ => _ = self.histories.insert(partition, SyncHistory::new(offsets)),
+        };
+        self.syncs.read(&mut |key, value, _| OffsetSync::decode(key, value).map(&mut apply)).await?;
+        self.skips_old_syncs = false;
+        Ok(())
+    }
+
+    /// Returns the checkpoint of a committed offset, if there is a new one.
+    fn checkpoint(
+        &mut self,
+        group: &str,
+        (partition, committed): (TopicPartition, GroupOffset),
+    ) -> Option<SourceRecord> {
+        let history = self.histories.get(&partition).filter(|_| self.flow.topics.allows(&partition.topic))?;
+        let checkpoint = Checkpoint {
+            group: group.to_owned(),
+            partition: TopicPartition::new(self.flow.remote_topic(&partition.topic), partition.partition),
+            offsets: OffsetPair {
+                upstream: committed.offset,
+                downstream: history.translate(committed.offset)?,
+            },
+            metadata: committed.metadata,
+        };
+        let (key, now) = (source_partition("group", group, &checkpoint.partition), now_ms());
+        self.checkpoints
+            .advance(&checkpoint, now)
+            .then(|| internal_record(&self.flow.checkpoints_topic(), checkpoint.encode(), key, now))
+    }
+
+    async fn sync_groups(&self) -> Result<(), Error> {
+        let mut problems = Vec::new();
+        for group in &self.groups {
+            problems.extend(
+                sync_group(&self.target, group, &self.checkpoints).await.err().map(|it| it.to_string()),
+            );
+        }
+        first_of(&problems)
+    }
+}

@@ -1,0 +1,234 @@
+//! An `mm2.properties` file, and the settings of workers and connectors that MirrorMaker derives from it.
+//!
+//! Connectors get the very settings that MirrorMaker gives them, so a take-over rewrites none.
+
+use std::path::Path;
+
+use klamm_config::providers::Providers;
+use klamm_connect::config::{Config, ConfigDef, Settings};
+use klamm_connect::{Context, Error, read_properties};
+
+use crate::flow::is_connection_setting;
+use crate::limits::CLUSTERS_MAX;
+use crate::{Flow, PACKAGE, SOURCE_CONNECTOR, Side, settings};
+
+const CLIENTS: [&str; 3] = ["producer", "consumer", "admin"];
+const BYTES_CONVERTER: &str = "org.apache.kafka.connect.converters.ByteArrayConverter";
+
+/// Prefixes of the top-level settings that connectors get beside those that they define.
+const FOR_CONNECTORS: &[&str] = &["config.providers", "replication.policy", "klamm."];
+/// Prefixes of the top-level settings that workers get.
+const FOR_WORKERS: &[&str] = &[
+    "offset.storage",
+    "config.storage",
+    "status.storage",
+    "key.converter",
+    "value.converter",
+    "header.converter",
+    "task.",
+    "config.providers",
+    "listeners.https.",
+    "klamm.restart.",
+];
+/// Prefixes of the settings of a node's HTTP listener.
+const FOR_LISTENER: &[&str] = &["listeners", "rest.advertised.", "ssl.", "config.providers", "klamm.rest."];
+
+const WORKER_DEFAULTS: [(&str, &str); 7] = [
+    ("key.converter", BYTES_CONVERTER),
+    ("value.converter", BYTES_CONVERTER),
+    ("header.converter", BYTES_CONVERTER),
+    // Records arrive in batches, so waiting for more only adds delay.
+    ("producer.linger.ms", "0"),
+    ("producer.batch.size", "262144"),
+    ("offset.flush.interval.ms", "10000"),
+    // Tasks have no local state, so those of a lost node move at once.
+    ("scheduled.rebalance.max.delay.ms", "0"),
+];
+
+/// The clusters and flows of a MirrorMaker 2 file.
+#[derive(Clone)]
+pub struct MirrorFile {
+    pub(crate) config: Config,
+    clusters: Vec<String>,
+}
+
+impl MirrorFile {
+    /// Reads a properties file.
+    pub fn read(path: &Path) -> Result<Self, Error> {
+        Self::new(read_properties(path)?).context(path.display().to_string())
+    }
+
+    /// Takes the settings of such a file.
+    pub fn new(settings: Settings) -> Result<Self, Error> {
+        let config = Config::new(ConfigDef::new(), settings)?;
+        let mut clusters = config.get::<Option<Vec<String>>>("clusters")?.unwrap_or_default();
+        clusters.retain(|alias| !alias.is_empty());
+        clusters.sort();
+        clusters.dedup();
+        if !(2..=CLUSTERS_MAX).contains(&clusters.len()) {
+            return Err(Error::config(format!(
+                "the setting clusters has to name 2 to {CLUSTERS_MAX} clusters, as in `clusters = A, B`"
+            )));
+        }
+        Ok(Self { config, clusters })
+    }
+
+    /// Returns the clusters' aliases, sorted.
+    pub fn clusters(&self) -> &[String] {
+        &self.clusters
+    }
+
+    /// Returns the settings as they are written.
+    pub fn settings(&self) -> &Settings {
+        self.config.settings()
+    }
+
+    /// Returns the enabled flows.
+    pub fn flows(&self) -> Result<Vec<Flow>, Error> {
+        self.flows_into(&[])
+    }
+
+    /// Returns the enabled flows into these clusters, or into any if none is given.
+    pub fn flows_into(&self, targets: &[String]) -> Result<Vec<Flow>, Error> {
+        let mut flows = Vec::new();
+        for (source, target) in self.pairs(targets) {
+            if self.switch(source, target, "enabled")? == Some(true) {
+                flows.push(self.flow(source, target)?);
+            }
+        }
+        Ok(flows)
+    }
+
+    /// Returns the flow between two clusters, enabled or not, with the values of config providers.
+    pub fn flow(&self, source: &str, target: &str) -> Result<Flow, Error> {
+        for alias in [source, target] {
+            self.check_cluster(alias)?;
+            if !self.cluster_settings(alias).contains_key("admin.bootstrap.servers") {
+                return Err(Error::config(format!(
+                    "cluster {alias} has no address; set {alias}.bootstrap.servers"
+                )));
+            }
+        }
+        let settings = self.resolve(self.connector_settings(source, target, SOURCE_CONNECTOR))?;
+        let flow = Flow::new(&settings).context(format!("{source}->{target}"))?;
+        flow.bandwidth()?;
+        flow.consumer_config(Side::Source)?;
+        flow.producer_config(Side::Target)?;
+        Ok(Flow { worker: self.resolve(self.worker_settings(source, target))?, ..flow })
+    }
+
+    /// Fails unless the file has a cluster of this alias.
+    pub fn check_cluster(&self, alias: &str) -> Result<(), Error> {
+        if self.clusters.iter().any(|it| it == alias) {
+            return Ok(());
+        }
+        Err(Error::config(format!("there is no cluster {alias}; the file has {}", self.clusters.join(", "))))
+    }
+
+    /// Returns the settings that reach no worker and no connector. MirrorMaker ignores them silently.
+    pub fn ignored_settings(&self) -> Vec<&str> {
+        let defined = settings::all();
+        let flows = self.pairs(&[]).map(|(source, target)| format!("{source}->{target}."));
+        let scopes: Vec<_> = self.clusters.iter().map(|alias| format!("{alias}.")).chain(flows).collect();
+        let mut prefixes =
+            [FOR_CONNECTORS, FOR_WORKERS, FOR_LISTENER, &["clusters", "dedicated.mode."]].concat();
+        prefixes.extend(scopes.iter().map(String::as_str));
+        let is_used = |name: &str| {
+            has_prefix(name, &prefixes) || is_connection_setting(name) || defined.setting(name).is_some()
+        };
+        self.settings().keys().map(String::as_str).filter(|name| !is_used(name)).collect()
+    }
+
+    /// Returns the pairs of a source and one of `targets`, or any target if none is given.
+    pub(crate) fn pairs(&self, targets: &[String]) -> impl Iterator<Item = (&str, &str)> {
+        let targets = self.clusters.iter().filter(|it| targets.is_empty() || targets.contains(it));
+        let pairs =
+            targets.flat_map(|target| self.clusters.iter().map(|source| (source.as_str(), target.as_str())));
+        pairs.filter(|(source, target)| source != target)
+    }
+
+    /// Whether a pair has a worker. One that copies nothing still writes heartbeats.
+    pub(crate) fn has_worker(&self, source: &str, target: &str) -> Result<bool, Error> {
+        Ok(self.switch(source, target, "enabled")? == Some(true)
+            || self.switch(source, target, "emit.heartbeats.enabled")? != Some(false))
+    }
+
+    /// Returns a connector's settings as the config topic stores them: with variables, not their values.
+    pub(crate) fn connector_settings(&self, source: &str, target: &str, connector: &str) -> Settings {
+        let defined = settings::all();
+        let mut settings = Settings::from([
+            ("name".to_owned(), connector.to_owned()),
+            ("connector.class".to_owned(), format!("{PACKAGE}.{connector}")),
+            ("source.cluster.alias".to_owned(), source.to_owned()),
+            ("target.cluster.alias".to_owned(), target.to_owned()),
+            ("enabled".to_owned(), "false".to_owned()),
+        ]);
+        settings
+            .extend(self.select(|name| defined.setting(name).is_some() || has_prefix(name, FOR_CONNECTORS)));
+        for (side, alias) in [("source", source), ("target", target)] {
+            for (name, value) in self.cluster_settings(alias) {
+                let scope = if has_prefix(&name, &CLIENTS) { "" } else { "cluster." };
+                settings.insert(format!("{side}.{scope}{name}"), value);
+            }
+        }
+        settings.extend(self.config.with_prefix(&format!("{source}->{target}.")));
+        settings
+    }
+
+    pub(crate) fn worker_settings(&self, source: &str, target: &str) -> Settings {
+        let mut settings =
+            Settings::from(WORKER_DEFAULTS.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        settings.insert("client.id".to_owned(), format!("{source}->{target}"));
+        settings.insert("group.id".to_owned(), format!("{source}-mm2"));
+        for (kind, topic) in [("offset", "offsets"), ("status", "status"), ("config", "configs")] {
+            settings.insert(format!("{kind}.storage.topic"), format!("mm2-{topic}.{source}.internal"));
+        }
+        settings.extend(self.cluster_settings(target));
+        settings.extend(self.select(|name| has_prefix(name, FOR_WORKERS)));
+        settings
+    }
+
+    pub(crate) fn listener_settings(&self) -> Settings {
+        self.select(|name| has_prefix(name, FOR_LISTENER))
+    }
+
+    /// Returns the `ALIAS.` settings. Each client inherits the cluster's connection settings, and the cluster
+    /// the top-level ones.
+    fn cluster_settings(&self, alias: &str) -> Settings {
+        let mut own = self.select(is_connection_setting);
+        own.extend(self.config.with_prefix(&format!("{alias}.")));
+        let mut settings = Settings::new();
+        for (name, value) in own.iter().filter(|(name, _)| is_connection_setting(name)) {
+            settings.extend(CLIENTS.map(|client| (format!("{client}.{name}"), value.clone())));
+        }
+        settings.extend(own);
+        settings
+    }
+
+    fn switch(&self, source: &str, target: &str, name: &str) -> Result<Option<bool>, Error> {
+        Ok(self
+            .config
+            .get::<Option<bool>>(&format!("{source}->{target}.{name}"))?
+            .or(self.config.get(name)?))
+    }
+
+    fn select(&self, is_wanted: impl Fn(&str) -> bool) -> Settings {
+        let wanted = self.settings().iter().filter(|(name, _)| is_wanted(name));
+        wanted.map(|(name, value)| (name.clone(), value.clone())).collect()
+    }
+
+    fn resolve(&self, mut settings: Settings) -> Result<Settings, Error> {
+        let providers = Providers::new(|name| self.settings().get(name).map(String::as_str));
+        // Transforms have templates of their own in the same syntax.
+        for (name, value) in settings.iter_mut().filter(|(name, _)| !name.starts_with("transforms.")) {
+            if let Some(resolved) = providers.resolve(value).context(format!("setting {name}"))? {
+                *value = resolved;
+            }
+        }
+        Ok(settings)
+    }
+}
+
+fn has_prefix(name: &str, prefixes: &[&str]) -> bool {
+    prefixes.iter().any(|prefix| name.starts_with(prefix))
+}

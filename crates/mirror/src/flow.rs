@@ -1,0 +1,208 @@
+//! One direction between two clusters: its filters, its topic names, and the settings of its clients.
+
+use std::fmt;
+use std::time::Duration;
+
+use klamm_client::{Admin, AdminConfig, AutoOffsetReset, ConfigError, ConsumerConfig, ProducerConfig};
+use klamm_connect::config::{Config, Settings};
+use klamm_connect::{Context, Error};
+
+use crate::limits::{INTERVAL_MAX, INTERVAL_MIN};
+use crate::{Bandwidth, Filter, ReplicationPolicy, settings};
+
+/// One end of a flow.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Side {
+    /// The cluster that is read.
+    Source,
+    /// The cluster that is written.
+    Target,
+}
+
+/// The checked settings of a flow. It is displayed as `A->B`.
+#[derive(Clone)]
+pub struct Flow {
+    /// The source cluster's alias.
+    pub source: String,
+    /// The target cluster's alias.
+    pub target: String,
+    /// The connectors' settings, with MirrorMaker's defaults.
+    pub config: Config,
+    /// `topics` and `topics.exclude`.
+    pub topics: Filter,
+    /// `groups` and `groups.exclude`.
+    pub groups: Filter,
+    /// `config.properties.exclude`.
+    pub topic_configs: Filter,
+    /// The naming of remote topics.
+    pub policy: ReplicationPolicy,
+    /// The settings of the flow's worker; empty inside a connector.
+    pub(crate) worker: Settings,
+}
+
+impl Flow {
+    /// Checks the settings of any of the three connectors.
+    pub(crate) fn new(settings: &Settings) -> Result<Self, Error> {
+        let config = Config::new(settings::all(), settings.clone())?;
+        for (name, class) in settings::FIXED_CLASSES {
+            let given: String = config.get(name)?;
+            if given != class {
+                return Err(Error::invalid_value(
+                    name,
+                    &given,
+                    "Java classes cannot be loaded; remove this setting",
+                ));
+            }
+        }
+        Ok(Self {
+            source: config.get("source.cluster.alias")?,
+            target: config.get("target.cluster.alias")?,
+            topics: Filter::new(&config, "topics")?,
+            groups: Filter::new(&config, "groups")?,
+            topic_configs: Filter::new(&config, "config.properties")?,
+            policy: ReplicationPolicy::new(&config)?,
+            worker: Settings::new(),
+            config,
+        })
+    }
+
+    /// Returns an admin client.
+    pub fn admin(&self, side: Side) -> Result<Admin, Error> {
+        self.admin_config(side).map(Admin::new)
+    }
+
+    /// Returns the settings of an admin client.
+    pub fn admin_config(&self, side: Side) -> Result<AdminConfig, Error> {
+        let mut config = AdminConfig::default();
+        config.client.default_api_timeout_ms = self.config.get("admin.timeout.ms")?;
+        self.configure(side, "admin", &mut |name, value| config.set(name, value))?;
+        Ok(config)
+    }
+
+    /// Returns the settings of a consumer without a group.
+    pub fn consumer_config(&self, side: Side) -> Result<ConsumerConfig, Error> {
+        let mut config =
+            ConsumerConfig { auto_offset_reset: AutoOffsetReset::Earliest, ..ConsumerConfig::default() };
+        self.configure(side, "consumer", &mut |name, value| config.set(name, value))?;
+        Ok(ConsumerConfig {
+            group_id: None,
+            enable_auto_commit: false,
+            allow_auto_create_topics: false,
+            ..config
+        })
+    }
+
+    /// Returns the settings of a producer.
+    pub fn producer_config(&self, side: Side) -> Result<ProducerConfig, Error> {
+        let mut config = ProducerConfig::default();
+        self.configure(side, "producer", &mut |name, value| config.set(name, value))?;
+        Ok(config)
+    }
+
+    /// Returns `NAME.interval.seconds`; `None` if it is negative or `NAME.enabled` is false.
+    pub fn interval(&self, name: &str) -> Result<Option<Duration>, Error> {
+        let is_enabled: bool = self.config.get(&format!("{name}.enabled"))?;
+        let seconds = u64::try_from(self.config.get::<i64>(&format!("{name}.interval.seconds"))?).ok();
+        Ok(seconds.filter(|_| is_enabled).map(|it| Duration::from_secs(it).clamp(INTERVAL_MIN, INTERVAL_MAX)))
+    }
+
+    /// Returns a new budget of `klamm.bandwidth.bytes.per.second`.
+    pub fn bandwidth(&self) -> Result<Bandwidth, Error> {
+        Ok(Bandwidth::new(self.config.get::<Option<u64>>(settings::BANDWIDTH)?.unwrap_or(0)))
+    }
+
+    /// Returns the name of a source topic on the target.
+    pub fn remote_topic(&self, topic: &str) -> String {
+        self.policy.remote_topic(&self.source, topic)
+    }
+
+    /// Returns why a source topic is not copied.
+    pub fn topic_refusal(&self, topic: &str) -> Option<String> {
+        if self.policy.is_internal_topic(topic) {
+            return Some("is internal".to_owned());
+        }
+        if let Some(alias) = self.policy.cycle(topic, &self.source, &self.target) {
+            return Some(format!("came from {alias}, so a copy would go in a circle"));
+        }
+        let is_exempt =
+            self.policy.is_heartbeats_topic(topic) && self.is_on("heartbeats.replication.enabled");
+        self.topics.refusal(topic).filter(|_| !is_exempt)
+    }
+
+    /// Returns a boolean setting that the connectors define.
+    pub(crate) fn is_on(&self, setting: &str) -> bool {
+        self.config.get(setting) == Ok(true)
+    }
+
+    pub(crate) fn worker_setting(&self, name: &str) -> &str {
+        self.worker.get(name).map_or("", |value| value.trim())
+    }
+
+    pub(crate) fn is_exactly_once(&self) -> bool {
+        self.worker_setting("exactly.once.source.support").eq_ignore_ascii_case("enabled")
+    }
+
+    pub(crate) fn alias(&self, side: Side) -> &str {
+        if side == Side::Source { &self.source } else { &self.target }
+    }
+
+    pub(crate) fn checkpoints_topic(&self) -> String {
+        self.policy.checkpoints_topic(&self.source)
+    }
+
+    /// Returns the cluster and the name of the offset syncs topic.
+    pub(crate) fn offset_syncs_topic(&self) -> (Side, String) {
+        match self.config.get::<String>("offset-syncs.topic.location").as_deref() {
+            Ok("target") => (Side::Target, self.policy.offset_syncs_topic(&self.source)),
+            _ => (Side::Source, self.policy.offset_syncs_topic(&self.target)),
+        }
+    }
+
+    /// `source.consumer.x` counts over `consumer.x`, and that over `source.cluster.x`.
+    fn configure(
+        &self,
+        side: Side,
+        client: &str,
+        set: &mut dyn FnMut(&str, &str) -> Result<(), ConfigError>,
+    ) -> Result<(), Error> {
+        let (alias, prefix) = (self.alias(side), if side == Side::Source { "source" } else { "target" });
+        let mut settings = self.config.with_prefix(&format!("{prefix}.cluster."));
+        settings.retain(|name, _| is_connection_setting(name));
+        settings.extend(self.config.with_prefix(&format!("{client}.")));
+        // These belong to the connector and only share a client's prefix.
+        settings.retain(|name, _| {
+            !name.starts_with("override.") && name != "timeout.ms" && name != "poll.timeout.ms"
+        });
+        settings.extend(self.config.with_prefix(&format!("{prefix}.{client}.")));
+        if !settings.contains_key("bootstrap.servers") {
+            return Err(Error::config(format!(
+                "cluster {alias} has no address; set {prefix}.cluster.bootstrap.servers"
+            )));
+        }
+        let mut id = Vec::from_iter(settings.remove("client.id"));
+        id.extend([self.to_string(), self.config.get("name")?, format!("{prefix}-{client}")]);
+        settings.insert("client.id".to_owned(), id.join("|"));
+        for (name, value) in &settings {
+            match set(name, value) {
+                Err(error @ ConfigError::Unknown { .. }) => {
+                    tracing::warn!("the {client} of cluster {alias} ignores {error}")
+                }
+                result => result.context(format!("the {client} of cluster {alias}"))?,
+            }
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Display for Flow {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}->{}", self.source, self.target)
+    }
+}
+
+/// Whether all clients of a cluster take this setting.
+pub(crate) fn is_connection_setting(name: &str) -> bool {
+    ["bootstrap.servers", "security.protocol"].contains(&name)
+        || name.starts_with("ssl.")
+        || name.starts_with("sasl.")
+}

@@ -1,0 +1,156 @@
+//! The metrics of MirrorMaker's tasks, named as the Prometheus JMX exporter names them.
+//!
+//! As in Kafka, rates, averages and extremes cover the last 30 to 60 seconds.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use klamm_client::TopicPartition;
+use klamm_connect::{Error, MetricSource, Samples, SourceTaskContext, now_ms};
+use parking_lot::Mutex;
+
+use crate::Flow;
+
+const WINDOW_MS: i64 = 30_000;
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Metric {
+    Bytes,
+    RecordAge,
+    ReplicationLatency,
+    CheckpointLatency,
+}
+
+/// Some measured values.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Summary {
+    count: u64,
+    sum: f64,
+    min: i64,
+    max: i64,
+    last: i64,
+}
+
+impl Summary {
+    pub(crate) fn of(value: i64) -> Self {
+        Self { count: 1, sum: value as f64, min: value, max: value, last: value }
+    }
+
+    #[inline]
+    pub(crate) fn and(self, later: Self) -> Self {
+        match (self.count, later.count) {
+            (0, _) => later,
+            (_, 0) => self,
+            _ => Self {
+                count: self.count + later.count,
+                sum: self.sum + later.sum,
+                min: self.min.min(later.min),
+                max: self.max.max(later.max),
+                last: later.last,
+            },
+        }
+    }
+}
+
+#[derive(Default)]
+struct Sensor {
+    total: Summary,
+    /// The number of the present window since 1970.
+    window: i64,
+    present: Summary,
+    previous: Summary,
+}
+
+impl Sensor {
+    fn record(&mut self, values: Summary, now_ms: i64) {
+        let window = now_ms / WINDOW_MS;
+        if window != self.window {
+            self.previous = if window == self.window + 1 { self.present } else { Summary::default() };
+            (self.window, self.present) = (window, Summary::default());
+        }
+        (self.total, self.present) = (self.total.and(values), self.present.and(values));
+    }
+
+    /// Returns the name, help and value of each attribute.
+    fn read(&mut self, metric: Metric, now_ms: i64) -> Vec<(String, &'static str, f64)> {
+        self.record(Summary::default(), now_ms);
+        let (recent, seconds) =
+            (self.previous.and(self.present), (WINDOW_MS + now_ms % WINDOW_MS) as f64 / 1000.0);
+        let meter = |name, help, total, recent: f64| {
+            vec![(format!("{name}_count"), help, total), (format!("{name}_rate"), help, recent / seconds)]
+        };
+        let known = |value: i64| if recent.count == 0 { f64::NAN } else { value as f64 };
+        let spread = [
+            ("", self.total.last as f64),
+            ("_min", known(recent.min)),
+            ("_max", known(recent.max)),
+            ("_avg", recent.sum / recent.count as f64),
+        ];
+        let times =
+            |name, help| Vec::from(spread.map(|(suffix, value)| (format!("{name}_ms{suffix}"), help, value)));
+        match metric {
+            Metric::Bytes => meter("byte", "Bytes of fetched values.", self.total.sum, recent.sum),
+            Metric::RecordAge => times("record_age", "The age of records when they are fetched."),
+            Metric::CheckpointLatency => times("checkpoint_latency", "The time to write a checkpoint."),
+            Metric::ReplicationLatency => [
+                meter("record", "Copied records.", self.total.count as f64, recent.count as f64),
+                times("replication_latency", "The age of records when the target has them."),
+            ]
+            .concat(),
+        }
+    }
+}
+
+/// The sensors of one task, by remote partition and group.
+pub(crate) struct TaskMetrics {
+    /// A prefix of names and the labels that go with it, for each of `metric.names.formats`.
+    formats: Vec<(String, Vec<(&'static str, String)>)>,
+    sensors: Mutex<BTreeMap<(Metric, TopicPartition, Option<String>), Sensor>>,
+}
+
+impl TaskMetrics {
+    pub(crate) fn new(flow: &Flow, class: &str, context: &SourceTaskContext) -> Result<Arc<Self>, Error> {
+        let clusters = [("source", flow.source.clone()), ("target", flow.target.clone())];
+        let task = [("connector", context.connector().to_owned()), ("task", context.task().to_string())];
+        let format = |name: &String| match name.as_str() {
+            "new" => ("kafka_connect_plugins".to_owned(), [task.clone(), clusters.clone()].concat()),
+            _ => (format!("kafka_connect_mirror_{}", class.to_lowercase()), clusters.to_vec()),
+        };
+        let formats = flow.config.get::<Vec<String>>("metric.names.formats")?.iter().map(format).collect();
+        Ok(Arc::new(Self { formats, sensors: Mutex::default() }))
+    }
+
+    pub(crate) fn record(
+        &self,
+        metric: Metric,
+        partition: &TopicPartition,
+        group: Option<&str>,
+        values: Summary,
+    ) {
+        let key = (metric, partition.clone(), group.map(str::to_owned));
+        self.sensors.lock().entry(key).or_default().record(values, now_ms());
+    }
+}
+
+impl MetricSource for TaskMetrics {
+    fn collect(&self, samples: &mut Samples) {
+        let now = now_ms();
+        let readings: Vec<_> = self
+            .sensors
+            .lock()
+            .iter_mut()
+            .map(|(key, sensor)| (key.clone(), sensor.read(key.0, now)))
+            .collect();
+        for ((_, partition, group), attributes) in readings {
+            let index = partition.partition.to_string();
+            for (prefix, labels) in &self.formats {
+                let mut labels: Vec<_> = labels.iter().map(|(name, value)| (*name, value.as_str())).collect();
+                labels.extend(group.as_deref().map(|group| ("group", group)));
+                labels.extend([("topic", &*partition.topic), ("partition", &index)]);
+                for (name, help, value) in &attributes {
+                    samples.add(&format!("{prefix}_{name}"), help, &labels, *value);
+                }
+            }
+        }
+    }
+}

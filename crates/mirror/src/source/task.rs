@@ -1,0 +1,240 @@
+//! The task that copies records. It hands fetched batches to Connect, which writes them and stores offsets.
+//!
+//! A partition that cannot be read is retried at the same offset while the others go on.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures_util::future::try_join_all;
+use klamm_client::{
+    AutoOffsetReset, ConsumeError, Consumer, Event, IsolationLevel, OffsetSpec, Records, StartAt,
+    TopicPartition,
+};
+use klamm_connect::config::Config;
+use klamm_connect::data::Map;
+use klamm_connect::{
+    Context, Copied, Error, MetricSource, SourceRecord, SourceTask, SourceTaskContext, now_ms,
+};
+use tokio::time::{Instant, sleep_until, timeout};
+
+use super::syncs::{SyncSchedule, SyncWriter};
+use super::{ASSIGNED, TASK_BANDWIDTH};
+use crate::limits::{LOOKUPS_MAX, POLL_BYTES, RETRY_PAUSE, STATUS_TIMEOUT};
+use crate::metrics::{Metric, Summary, TaskMetrics};
+use crate::source_offsets::source_partition;
+use crate::tail::{Offsets, list_offsets};
+use crate::{Bandwidth, Flow, OffsetPair, SOURCE_CONNECTOR, Side};
+
+/// The bytes that a record counts for in a poll beside its key and value.
+const RECORD_BYTES: usize = 64;
+/// With a limit on bandwidth, one fetch takes at most this part of a second's bytes.
+const FETCHES_PER_SECOND: u64 = 4;
+
+pub(crate) struct CopyTask {
+    flow: Flow,
+    consumer: Consumer,
+    partitions: BTreeMap<TopicPartition, Partition>,
+    syncs: Option<SyncWriter>,
+    bandwidth: Bandwidth,
+    poll_bytes: usize,
+    metrics: Arc<TaskMetrics>,
+    /// Partitions that wait for `retry_at`.
+    stalled: Vec<TopicPartition>,
+    retry_at: Instant,
+}
+
+struct Partition {
+    remote: TopicPartition,
+    source_partition: Map,
+    start: StartAt,
+    schedule: SyncSchedule,
+}
+
+impl SourceTask for CopyTask {
+    async fn start(config: Config, context: SourceTaskContext) -> Result<Self, Error> {
+        let flow = Flow::new(config.settings())?;
+        let bandwidth = config.get::<Option<u64>>(TASK_BANDWIDTH)?.map_or(flow.bandwidth()?, Bandwidth::new);
+        let mut settings = flow.consumer_config(Side::Source)?;
+        if let Some(limit) = bandwidth.bytes_per_second() {
+            settings.fetch_max_bytes =
+                limit.div_ceil(FETCHES_PER_SECOND).min(settings.fetch_max_bytes as u64) as i32;
+        }
+        let mut partitions = BTreeMap::new();
+        for chunk in config.get::<Vec<String>>(ASSIGNED)?.chunks(LOOKUPS_MAX) {
+            let loading: Vec<_> =
+                chunk.iter().map(|name| load(&flow, &context, name, settings.auto_offset_reset)).collect();
+            partitions.extend(try_join_all(loading).await?);
+        }
+        let task = Self {
+            poll_bytes: POLL_BYTES.min(settings.fetch_max_bytes as usize),
+            consumer: Consumer::new(settings).context("the consumer of the source")?,
+            syncs: flow.is_on("emit.offset-syncs.enabled").then(|| SyncWriter::start(&flow)).transpose()?,
+            metrics: TaskMetrics::new(&flow, SOURCE_CONNECTOR, &context)?,
+            stalled: Vec::new(),
+            retry_at: Instant::now(),
+            flow,
+            partitions,
+            bandwidth,
+        };
+        // A source that does not answer is the consumer's to report.
+        let _ = timeout(STATUS_TIMEOUT, task.warn_of_deleted_records()).await;
+        task.consumer
+            .assign(task.partitions.iter().map(|(name, it)| (name.clone(), it.start)))
+            .context(ASSIGNED)?;
+        Ok(task)
+    }
+
+    async fn poll(&mut self) -> Result<Vec<SourceRecord>, Error> {
+        self.bandwidth.ready().await;
+        let mut next = tokio::select! {
+            biased;
+            () = sleep_until(self.retry_at), if !self.stalled.is_empty() => return self.retry().map(|()| Vec::new()),
+            event = self.consumer.next() => Some(event),
+        };
+        let (mut batches, mut bytes) = (Vec::new(), 0);
+        while let Some(event) = next {
+            match event {
+                Ok(Event::Records(records)) => {
+                    let Partition { remote, source_partition, .. } = &self.partitions[records.partition()];
+                    bytes += self.measure(remote, &records);
+                    batches.push(SourceRecord::of_batch(
+                        records,
+                        Arc::clone(&remote.topic),
+                        source_partition.clone(),
+                    ));
+                }
+                Ok(_) => {}
+                Err(error) => self.stall(error)?,
+            }
+            next = if bytes < self.poll_bytes { self.consumer.try_next() } else { None };
+        }
+        Ok(batches)
+    }
+
+    fn commit_copies(&mut self, from: &TopicPartition, copies: &[Copied]) {
+        let Some(partition) = self.partitions.get_mut(from) else { return };
+        let (mut latencies, now) = (Summary::default(), now_ms());
+        for &Copied { source_offset: upstream, copy } in copies {
+            latencies = latencies.and(Summary::of(now.saturating_sub(copy.timestamp_ms)));
+            let offsets = copy.offset.map(|downstream| OffsetPair { upstream, downstream });
+            if let (Some(syncs), Some(offsets)) = (&self.syncs, offsets)
+                && partition.schedule.copied(offsets)
+            {
+                syncs.queue(from, offsets);
+            }
+        }
+        self.metrics.record(Metric::ReplicationLatency, &partition.remote, None, latencies);
+    }
+
+    fn metrics(&self) -> Option<Arc<dyn MetricSource>> {
+        Some(self.metrics.clone())
+    }
+
+    async fn commit(&mut self) -> Result<(), Error> {
+        let Some(syncs) = &self.syncs else { return Ok(()) };
+        for (name, partition) in &mut self.partitions {
+            if let Some(offsets) = partition.schedule.take_delayed() {
+                syncs.queue(name, offsets);
+            }
+        }
+        Ok(())
+    }
+
+    async fn stop(&mut self) {
+        if let Some(syncs) = self.syncs.take() {
+            syncs.close().await;
+        }
+    }
+}
+
+impl CopyTask {
+    /// Counts a fetched batch. Returns about how much memory it takes until it is written.
+    fn measure(&self, remote: &TopicPartition, records: &Records) -> usize {
+        let (mut ages, mut value_bytes, mut other_bytes, now) = (Summary::default(), 0, 0, now_ms());
+        for record in records.iter().map_while(Result::ok) {
+            ages = ages.and(Summary::of(now.saturating_sub(record.timestamp)));
+            value_bytes += record.value.map_or(0, <[u8]>::len);
+            other_bytes += record.key.map_or(0, <[u8]>::len) + RECORD_BYTES;
+        }
+        self.metrics.record(Metric::RecordAge, remote, None, ages);
+        self.metrics.record(Metric::Bytes, remote, None, Summary::of(value_bytes as i64));
+        self.bandwidth.spend(records.size());
+        records.size().max(value_bytes + other_bytes)
+    }
+
+    fn stall(&mut self, error: ConsumeError) -> Result<(), Error> {
+        let (ConsumeError::Partition { partition, .. } | ConsumeError::Corrupt { partition, .. }) = &error
+        else {
+            return Err(error).context(format!("cannot read cluster {}", self.flow.source));
+        };
+        tracing::error!("{}: a partition is not copied, retrying in {RETRY_PAUSE:?}: {error}", self.flow);
+        if self.stalled.is_empty() {
+            self.retry_at = Instant::now() + RETRY_PAUSE;
+        }
+        self.stalled.push(partition.clone());
+        Ok(())
+    }
+
+    fn retry(&mut self) -> Result<(), Error> {
+        self.stalled.drain(..).try_for_each(|partition| {
+            let start =
+                self.consumer.position(&partition).map_or(self.partitions[&partition].start, StartAt::Offset);
+            self.consumer.seek(&partition, start).context(ASSIGNED)
+        })
+    }
+
+    /// Retention may have overtaken a mirror that was down.
+    async fn warn_of_deleted_records(&self) {
+        let names: Vec<_> = self.partitions.keys().cloned().collect();
+        let starts = list_offsets(
+            &self.consumer.admin(),
+            &names,
+            OffsetSpec::Earliest,
+            IsolationLevel::ReadUncommitted,
+        )
+        .await;
+        let starts: Offsets = starts.unwrap_or_default();
+        for (name, partition) in &self.partitions {
+            if let (StartAt::Offset(next), Some(&first)) = (partition.start, starts.get(name))
+                && next < first
+            {
+                tracing::warn!(
+                    "{}: offsets {next} to {} of {name} were deleted before they were copied",
+                    self.flow,
+                    first - 1
+                );
+            }
+        }
+    }
+}
+
+/// Looks up where to go on in the partition `topic-index`.
+async fn load(
+    flow: &Flow,
+    context: &SourceTaskContext,
+    name: &str,
+    reset: AutoOffsetReset,
+) -> Result<(TopicPartition, Partition), Error> {
+    let parsed = name
+        .rsplit_once('-')
+        .and_then(|(topic, index)| Some(TopicPartition::new(topic, index.parse().ok()?)));
+    let name = parsed.ok_or_else(|| Error::invalid_value(ASSIGNED, name, "write TOPIC-PARTITION"))?;
+    let source_partition = source_partition("cluster", &flow.source, &name);
+    let stored = context.offset(&source_partition).await?.and_then(|it| it.get("offset")?.as_i64());
+    let start = match (stored, reset) {
+        (Some(last @ 0..), _) => StartAt::Offset(last.saturating_add(1)),
+        (_, AutoOffsetReset::Latest) => StartAt::Latest,
+        (_, AutoOffsetReset::ByDuration { ms }) => StartAt::Timestamp((now_ms() - ms).max(0)),
+        (_, AutoOffsetReset::Earliest | AutoOffsetReset::None) => StartAt::Earliest,
+    };
+    let remote = TopicPartition::new(flow.remote_topic(&name.topic), name.partition);
+    Ok((
+        name,
+        Partition {
+            remote,
+            source_partition,
+            start,
+            schedule: SyncSchedule::new(flow.config.get("offset.lag.max")?),
+        },
+    ))
+}

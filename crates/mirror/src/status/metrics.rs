@@ -1,0 +1,63 @@
+//! The latest status of each flow as metrics. MirrorMaker has none of these, so they have Klamm's prefix.
+
+use std::collections::BTreeMap;
+
+use klamm_connect::{MetricSource, Samples};
+use parking_lot::Mutex;
+
+use super::{FlowStatus, Skipped};
+
+#[derive(Default)]
+pub(crate) struct StatusMetrics(Mutex<BTreeMap<String, FlowStatus>>);
+
+impl StatusMetrics {
+    pub(crate) fn publish(&self, status: FlowStatus) {
+        self.0.lock().insert(status.flow.clone(), status);
+    }
+}
+
+impl MetricSource for StatusMetrics {
+    fn collect(&self, samples: &mut Samples) {
+        self.0.lock().values().for_each(|status| collect(status, samples));
+    }
+}
+
+fn collect(status: &FlowStatus, samples: &mut Samples) {
+    let (source, target) = status.flow.split_once("->").unwrap_or_default();
+    let mut add = |name: &str, help, labels: &[(&str, &str)], value: Option<f64>| {
+        if let Some(value) = value {
+            let labels = [&[("source", source), ("target", target)], labels].concat();
+            samples.add(&format!("klamm_mirror_{name}"), help, &labels, value);
+        }
+    };
+    let (count, seconds) = (|count: i64| count as f64, |ms: i64| ms as f64 / 1000.0);
+    add("problems", "Faults that klamm mirror status lists.", &[], Some(status.problems.len() as f64));
+    for topic in &status.topics {
+        let labels = [("topic", topic.remote_topic.as_str())];
+        add("lag_records", "Offsets that are not copied yet.", &labels, topic.lag_records.map(count));
+        add(
+            "lag_seconds",
+            "The age of the oldest record not copied yet.",
+            &labels,
+            topic.lag_ms.map(seconds),
+        );
+    }
+    for group in &status.groups {
+        let (labels, written) = ([("group", group.group.as_str())], group.last_checkpoint_ms.map(seconds));
+        add("last_checkpoint_timestamp_seconds", "The time of the newest checkpoint.", &labels, written);
+        add(
+            "repeated_records",
+            "Records read again after a fail-over.",
+            &labels,
+            group.repeated_records.map(count),
+        );
+    }
+    for Skipped { kind, name, reason } in &status.skipped {
+        add(
+            "skipped",
+            "1 for a topic or group that is left out.",
+            &[("kind", kind), ("name", name), ("reason", reason)],
+            Some(1.0),
+        );
+    }
+}
