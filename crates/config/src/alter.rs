@@ -281,7 +281,7 @@ impl Resource<'_> {
         }
         let after = apply(current, edits);
         match self {
-            Self::Topic(defaults) => check_topic(defaults, &after),
+            Self::Topic(defaults) => check_topic(defaults, current, &after),
             Self::Broker(layers) => check_broker(layers, &layers.with_dynamic(layers.cluster(), &after).0),
             Self::ClusterDefault(layers) => {
                 check_broker(layers, &layers.with_dynamic(&after, layers.broker()).0)
@@ -319,10 +319,12 @@ fn entries(text: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Names of the topic's settings that are no longer known do not stand in the way of a change.
-fn check_topic(defaults: &TopicConfig, after: &Values) -> Result<(), AlterError> {
+fn check_topic(defaults: &TopicConfig, before: &Values, after: &Values) -> Result<(), AlterError> {
     let known = |name: &str| table::find(Scope::Topic, name).is_some();
     let after = after.iter().filter(|(name, _)| known(name)).map(|(n, v)| (n.clone(), v.clone())).collect();
+    let was_tiered = defaults.with_valid_overrides(before).0.remote_storage_enable;
     match defaults.with_overrides(&after) {
+        Ok(config) if was_tiered => Ok(config.check_after_tiering()?),
         Ok(_) => Ok(()),
         Err(TopicConfigError::Unknown { name, nearest }) => Err(AlterError::Unknown { name, nearest }),
         Err(TopicConfigError::Value(error)) => Err(error.into()),

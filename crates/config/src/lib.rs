@@ -9,6 +9,7 @@ mod conflict;
 mod layers;
 mod names;
 mod node_config;
+mod remote_config;
 mod security_config;
 mod snapshot;
 #[cfg(test)]
@@ -34,5 +35,6 @@ pub use conflict::Conflict;
 pub use layers::{Layers, Source, Values};
 pub use names::{Name, classify};
 pub use node_config::{Listener, NodeConfig, Roles, SecurityProtocol};
+pub use remote_config::RemoteConfig;
 pub use security_config::SecurityConfig;
 pub use topic_config::{CleanupPolicy, CompressionType, MessageTimestampType, TopicConfig, TopicConfigError};

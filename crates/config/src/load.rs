@@ -337,6 +337,9 @@ impl Made {
         for (name, value) in SINGLE_NODE {
             self.put_missing(name, value);
         }
+        if self.entries.contains_key("remote.log.storage.system.enable") {
+            self.put_missing("rlmm.config.remote.log.metadata.topic.replication.factor", "1");
+        }
         if !self.entries.contains_key("log.dir") {
             self.put_missing("log.dirs", DEFAULT_DATA_DIR);
         }

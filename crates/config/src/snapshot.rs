@@ -1,13 +1,16 @@
 //! Structs of typed values, one field for each setting the code reads, so that reading one costs a field
 //! access.
 
-/// Declares a struct whose fields are settings: `field: type = "setting",`.
+/// Declares a struct whose fields are settings: `field: type = "setting",`. A field that is no setting
+/// follows in `and { }`.
 macro_rules! snapshot {
-    ($(#[$meta:meta])* $vis:vis $name:ident of $scope:ident { $($field:ident: $type:ty = $setting:literal,)+ }) => {
+    ($(#[$meta:meta])* $vis:vis $name:ident of $scope:ident { $($field:ident: $type:ty = $setting:literal,)+ }
+     $(and { $(#[$extra_meta:meta])* $extra:ident: $extra_type:ty, })?) => {
         $(#[$meta])*
         #[derive(Debug, Clone, PartialEq)]
         $vis struct $name {
             $(#[doc = concat!("`", $setting, "`.")] $vis $field: $type,)+
+            $($(#[$extra_meta])* pub(crate) $extra: $extra_type,)?
         }
 
         impl $name {
@@ -20,6 +23,7 @@ macro_rules! snapshot {
                     $($field: $crate::value::FromValue::from_value(
                         value($crate::table::known($crate::setting::Scope::$scope, $setting)),
                     ),)+
+                    $($extra: Default::default(),)?
                 }
             }
         }

@@ -23,6 +23,7 @@ fn read_by_brokers() -> BTreeSet<&'static str> {
     let mut names: BTreeSet<&str> =
         BrokerConfig::NAMES.iter().chain(node_config::NODE_NAMES).copied().chain(inherited).collect();
     names.extend(READ_BY_THE_START);
+    names.extend(crate::RemoteConfig::NAMES);
     names.extend(SecurityConfig::NAMES);
     names.extend(crate::security_config::TEXT_NAMES);
     for name in names.clone() {

@@ -23,6 +23,8 @@ snapshot! {
         index_interval_bytes: i32 = "index.interval.bytes",
         internal_segment_bytes: Option<i32> = "internal.segment.bytes",
         leader_replication_throttled_replicas: Vec<String> = "leader.replication.throttled.replicas",
+        local_retention_bytes: i64 = "local.retention.bytes",
+        local_retention_ms: i64 = "local.retention.ms",
         max_compaction_lag_ms: i64 = "max.compaction.lag.ms",
         max_decompressed_message_bytes: i32 = "max.decompressed.message.bytes",
         max_message_bytes: i32 = "max.message.bytes",
@@ -32,6 +34,10 @@ snapshot! {
         min_cleanable_dirty_ratio: f64 = "min.cleanable.dirty.ratio",
         min_compaction_lag_ms: i64 = "min.compaction.lag.ms",
         min_insync_replicas: i32 = "min.insync.replicas",
+        remote_copy_lag_bytes: i64 = "remote.copy.lag.bytes",
+        remote_copy_lag_ms: i64 = "remote.copy.lag.ms",
+        remote_log_copy_disable: bool = "remote.log.copy.disable",
+        remote_log_delete_on_disable: bool = "remote.log.delete.on.disable",
         remote_storage_enable: bool = "remote.storage.enable",
         retention_bytes: i64 = "retention.bytes",
         retention_ms: i64 = "retention.ms",
@@ -40,6 +46,9 @@ snapshot! {
         segment_jitter_ms: i64 = "segment.jitter.ms",
         segment_ms: i64 = "segment.ms",
         unclean_leader_election_enable: bool = "unclean.leader.election.enable",
+    } and {
+        /// Whether the node has `remote.log.storage.system.enable`.
+        node_has_tier: bool,
     }
 }
 
@@ -71,6 +80,8 @@ impl TopicConfig {
     pub fn defaults(layers: &Layers) -> Self {
         let mut config = Self::read(|setting| inherited(layers, setting));
         config.retention_ms = config.retention_ms.max(-1);
+        let has_tier = table::known(Scope::Broker, "remote.log.storage.system.enable");
+        config.node_has_tier = bool::from_value(layers.effective(has_tier));
         config
     }
 
@@ -111,12 +122,7 @@ impl TopicConfig {
                 "min.compaction.lag.ms ({min}) must not be greater than max.compaction.lag.ms ({max})"
             )));
         }
-        if self.remote_storage_enable {
-            return Err(Conflict::new(
-                "remote.storage.enable cannot be true: this broker has no tiered storage",
-            ));
-        }
-        Ok(())
+        if self.remote_storage_enable { self.check_tiering() } else { Ok(()) }
     }
 }
 

@@ -191,7 +191,8 @@ fn a_refusal_says_what_to_do() {
             "t",
             "remote.storage.enable",
             "true",
-            "remote.storage.enable cannot be true: this broker has no tiered storage",
+            "remote.storage.enable cannot be true: this broker has no tiered storage; \
+             set remote.log.storage.system.enable=true on all brokers and controllers",
         ),
         (
             "GROUP",

@@ -45,8 +45,8 @@ settings! { pub(super) REPLICATION:
         "Listener that brokers use between themselves.";
     string "replica.selector.class" = null, any, read_only, done:
         "What picks the replica that a consumer reads from: `org.apache.kafka.common.replica.RackAwareReplicaSelector`, or without it the leader.";
-    boolean "follower.fetch.last.tiered.offset.enable" = "false", any, cluster_wide, later:
-        "A new follower starts at the end of what is in tiered storage.";
+    boolean "follower.fetch.last.tiered.offset.enable" = "false", any, cluster_wide, done:
+        "A follower that is behind its leader's local log starts at the end of tiered storage.";
     int "min.insync.replicas" = "1", at_least(1), cluster_wide, done:
         "Replicas that must have a record before `acks=all` is acknowledged.";
 }

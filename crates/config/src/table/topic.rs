@@ -33,9 +33,9 @@ settings! { pub(super) TOPIC:
         "Segment size below the usual minimum, for tests.";
     list "leader.replication.throttled.replicas" = "", throttled_replicas, per_resource, done:
         "Replicas to which sending is throttled, as `partition:broker,…` or `*`.";
-    long "local.retention.bytes" = "-2", at_least(-2), per_resource, later, broker("log.local.retention.bytes"):
+    long "local.retention.bytes" = "-2", at_least(-2), per_resource, done, broker("log.local.retention.bytes"):
         "Size beyond which copied segments leave the local disk; -2 is `retention.bytes`.";
-    long "local.retention.ms" = "-2", at_least(-2), per_resource, later, broker("log.local.retention.ms"):
+    long "local.retention.ms" = "-2", at_least(-2), per_resource, done, broker("log.local.retention.ms"):
         "Age at which a copied segment leaves the local disk; -2 is `retention.ms`.";
     long "max.compaction.lag.ms" = "9223372036854775807", at_least(1), per_resource, done, broker("log.cleaner.max.compaction.lag.ms"):
         "A record is compacted after this long at the latest.";
@@ -57,15 +57,15 @@ settings! { pub(super) TOPIC:
         "Replicas that must have a record before `acks=all` is acknowledged.";
     boolean "preallocate" = "false", any, per_resource, later, broker("log.preallocate"):
         "Give a new segment its whole size at once.";
-    long "remote.copy.lag.bytes" = "-1", at_least(-1), per_resource, later, broker("log.remote.copy.lag.bytes"):
-        "A closed segment is copied when this many bytes follow it; 0 at once, -1 only by age.";
-    long "remote.copy.lag.ms" = "0", at_least(-1), per_resource, later, broker("log.remote.copy.lag.ms"):
-        "A closed segment is copied at this age; 0 at once, -1 only by size.";
-    boolean "remote.log.copy.disable" = "false", any, per_resource, later:
+    long "remote.copy.lag.bytes" = "-1", at_least(-1), per_resource, done, broker("log.remote.copy.lag.bytes"):
+        "A closed segment is copied when this many bytes follow it; 0 at once, -1 is the local retention.";
+    long "remote.copy.lag.ms" = "0", at_least(-1), per_resource, done, broker("log.remote.copy.lag.ms"):
+        "A closed segment is copied at this age; 0 at once, -1 is the local retention.";
+    boolean "remote.log.copy.disable" = "false", any, per_resource, done:
         "Copy nothing more to tiered storage; what is there stays readable.";
-    boolean "remote.log.delete.on.disable" = "false", any, per_resource, later:
+    boolean "remote.log.delete.on.disable" = "false", any, per_resource, done:
         "Delete what is in tiered storage when it is turned off.";
-    boolean "remote.storage.enable" = "false", any, per_resource, later:
+    boolean "remote.storage.enable" = "false", any, per_resource, done:
         "Turn tiered storage on.";
     long "retention.bytes" = "-1", any, per_resource, done, broker("log.retention.bytes"):
         "The oldest segments of a partition beyond this size are deleted; -1 keeps them.";
