@@ -6,6 +6,7 @@
 //! - [`FetchSessions`]: what each client fetches (KIP-227), so that a request names only what changed and an answer holds only what is
 //!   new.
 //! - [`share`]: what share groups have of a partition, and their sessions (KIP-932).
+//! - [`tier`]: the segments in tiered storage, and what is copied, evicted and removed next (KIP-405).
 //! - [`Throttle`]: a bound on the bytes of replication.
 //!
 //! Invariants:
@@ -20,6 +21,7 @@ mod follower_state;
 mod leader;
 pub mod share;
 mod throttle;
+pub mod tier;
 
 pub use epoch_end::EpochEnd;
 pub use fetch_session::{

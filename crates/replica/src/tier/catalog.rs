@@ -1,0 +1,159 @@
+//! The replay of `__remote_log_metadata`: the remote segments of all partitions.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use klamm_metadata::{MetadataImage, TopicIdPartition, topic_name};
+use klamm_protocol::DecodeError;
+use klamm_protocol::messages::RemoteLogSegmentMetadataRecord;
+use klamm_protocol::remote_log_record::RemoteLogRecord;
+
+use super::records::{DELETE_PARTITION_FINISHED, metadata_partition};
+use super::{Epochs, RemoteLog, RemoteSegment, Stamp, Transition};
+
+/// Removed partitions that are remembered, because their objects may still arrive.
+const REMOVED_MAX: usize = 4096;
+
+/// The remote segments of a cluster.
+#[derive(Debug, Default)]
+pub struct Catalog {
+    logs: BTreeMap<TopicIdPartition, RemoteLog>,
+    empty: RemoteLog,
+    /// With the offset in the cluster metadata at which each still existed.
+    removed: VecDeque<(TopicIdPartition, i64)>,
+    /// The next offset of each partition of the metadata topic.
+    positions: BTreeMap<i32, i64>,
+}
+
+/// Why a record was skipped.
+#[derive(Debug, thiserror::Error)]
+pub enum ReplayError {
+    /// It is no record of this topic.
+    #[error(transparent)]
+    Malformed(#[from] DecodeError),
+    /// It announces a segment that cannot exist.
+    #[error("the segment's topic name, offsets or epochs are impossible")]
+    Impossible,
+}
+
+impl Catalog {
+    /// Returns the segments of a partition, which may be none.
+    pub fn log(&self, partition: TopicIdPartition) -> &RemoteLog {
+        self.logs.get(&partition).unwrap_or(&self.empty)
+    }
+
+    /// Returns all partitions that have records.
+    pub fn logs(&self) -> impl Iterator<Item = (TopicIdPartition, &RemoteLog)> {
+        self.logs.iter().map(|(partition, log)| (*partition, log))
+    }
+
+    /// Returns the partition of the metadata topic that has a partition's records; `None` before the first.
+    pub fn home(&self, partition: TopicIdPartition) -> Option<i32> {
+        self.logs.get(&partition).map(|log| log.home)
+    }
+
+    /// Returns where a partition's next record goes. That stays the same when the metadata topic grows.
+    pub fn home_among(&self, partition: TopicIdPartition, partition_count: i32) -> i32 {
+        self.home(partition).unwrap_or_else(|| metadata_partition(partition, partition_count))
+    }
+
+    /// Returns the next offset to replay of a partition of the metadata topic.
+    pub fn position(&self, home: i32) -> i64 {
+        self.positions.get(&home).copied().unwrap_or(0)
+    }
+
+    /// Forgets what a partition of the metadata topic said, to replay it from `offset`.
+    pub fn start_over(&mut self, home: i32, offset: i64) {
+        self.logs.retain(|_, log| log.home != home);
+        self.positions.insert(home, offset);
+    }
+
+    /// Notes that there are no further records below `offset`.
+    pub fn skip_to(&mut self, home: i32, offset: i64) {
+        self.positions.insert(home, offset.max(self.position(home)));
+    }
+
+    /// Returns the offset below which a replay needs no record.
+    pub fn needed_from(&self, home: i32) -> i64 {
+        let logs = self.logs.values().filter(|log| log.home == home);
+        logs.filter_map(RemoteLog::oldest_record).min().unwrap_or(self.position(home))
+    }
+
+    /// Whether the partition had segments and its topic is deleted. An image that is older than the segments
+    /// proves nothing: it may not have the topic yet.
+    pub fn is_deleted(&self, partition: TopicIdPartition, image: &MetadataImage) -> bool {
+        if image.topics.by_id(partition.topic_id).is_some() {
+            return false;
+        }
+        let removed = || self.removed.iter().find(|(it, _)| *it == partition).map(|(_, offset)| *offset);
+        let existed_at = self.logs.get(&partition).map(|log| log.metadata_offset).or_else(removed);
+        existed_at.is_some_and(|offset| (1..=image.provenance.last_offset).contains(&offset))
+    }
+
+    /// Applies a committed record. A record that was applied before changes nothing.
+    pub fn replay(&mut self, home: i32, offset: i64, value: &[u8]) -> Result<(), ReplayError> {
+        if offset < self.position(home) {
+            return Ok(());
+        }
+        self.skip_to(home, offset + 1);
+        let key = |topic_id, partition| TopicIdPartition { topic_id, partition };
+        match RemoteLogRecord::decode(value)? {
+            RemoteLogRecord::RemoteLogSegmentMetadata(record) => self.announce(home, offset, &record)?,
+            RemoteLogRecord::RemoteLogSegmentMetadataUpdate(record) => {
+                let of = &record.remote_log_segment_id.topic_id_partition;
+                if let Some((log, change)) =
+                    self.logs.get_mut(&key(of.id, of.partition)).zip(Transition::of(&record))
+                {
+                    log.change(record.remote_log_segment_id.id, change);
+                }
+            }
+            RemoteLogRecord::RemotePartitionDeleteMetadata(record) => {
+                let partition = key(record.topic_id_partition.id, record.topic_id_partition.partition);
+                if record.remote_partition_delete_state == DELETE_PARTITION_FINISHED
+                    && let Some(log) = self.logs.remove(&partition)
+                {
+                    self.removed.truncate(REMOVED_MAX - 1);
+                    self.removed.push_front((partition, log.metadata_offset));
+                }
+            }
+            // Kafka writes these only into files.
+            RemoteLogRecord::RemoteLogSegmentMetadataSnapshot(_) => {}
+        }
+        Ok(())
+    }
+
+    fn announce(
+        &mut self,
+        home: i32,
+        at: i64,
+        record: &RemoteLogSegmentMetadataRecord<'_>,
+    ) -> Result<(), ReplayError> {
+        let (id, of) = (record.remote_log_segment_id.id, &record.remote_log_segment_id.topic_id_partition);
+        let offsets = record.start_offset..record.end_offset.saturating_add(1);
+        let epochs: Epochs =
+            record.segment_leader_epochs.iter().map(|it| (it.leader_epoch, it.offset)).collect();
+        let ascend = epochs.is_sorted_by(|one, next| one.0 < next.0 && one.1 <= next.1);
+        // The name becomes part of a path.
+        if offsets.start < 0
+            || offsets.is_empty()
+            || !ascend
+            || topic_name::reason_invalid(&of.name).is_some()
+        {
+            return Err(ReplayError::Impossible);
+        }
+        let log = self.logs.entry(TopicIdPartition { topic_id: of.id, partition: of.partition }).or_default();
+        if log.topic.is_empty() {
+            (log.topic, log.home) = (of.name.to_string(), home);
+        }
+        let max_timestamp = record.max_timestamp_ms;
+        match record.custom_metadata.as_deref().and_then(Stamp::parse) {
+            Some(stamp) => log.announce(RemoteSegment { id, offsets, max_timestamp, epochs, stamp }, at),
+            None => log.foreign_end = log.foreign_end.max(offsets.end),
+        }
+        Ok(())
+    }
+
+    /// Panics if what must always hold does not.
+    pub fn check_invariants(&self) {
+        self.logs.values().for_each(RemoteLog::check_invariants);
+    }
+}
