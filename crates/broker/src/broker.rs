@@ -36,6 +36,7 @@ use crate::replicas::replication::{Fetchers, IsrChanges};
 use crate::replicas::share::SharedPartitions;
 use crate::replicas::throttles::Throttles;
 use crate::security::Security;
+use crate::tier::TierState;
 
 /// Topics that were not created, and why.
 pub(crate) type Failures = Vec<(String, String)>;
@@ -71,6 +72,7 @@ pub(crate) struct Broker {
     pub(crate) isr_changes: IsrChanges,
     pub(crate) fetchers: Fetchers,
     pub(crate) throttles: Throttles,
+    pub(crate) tier: Option<Arc<TierState>>,
     pub(crate) connections: ConnectionCount,
     pub(crate) security: Security,
     pub(crate) metrics: Metrics,

@@ -14,6 +14,7 @@ mod peers;
 mod replicas;
 mod security;
 mod server;
+mod tier;
 mod worker_threads;
 
 pub use connections::listener::ListenError;
@@ -29,5 +30,6 @@ pub use server::format::{
 };
 pub use server::registration::RegistrationError;
 pub use server::storage::DirectoryError;
-pub use server::{Server, StartError, start};
+pub use server::{Server, StartError, start, start_with_store};
+pub use tier::segment_objects;
 pub use worker_threads::WorkerThreads;

@@ -177,3 +177,20 @@ pub(crate) const DEAD_LETTER_ATTEMPTS_MAX: usize = 30;
 
 /// The wait before it is written again.
 pub(crate) const DEAD_LETTER_RETRY_MS: u64 = 1000;
+
+/// Helper threads that tiered storage uses at a time.
+pub(crate) const TIER_DISK_JOBS_MAX: usize = 4;
+/// Objects of one segment that are uploaded at a time.
+pub(crate) const TIER_REQUESTS_PER_REPLICA_MAX: usize = 4;
+/// The longest wait of tiered storage for another broker.
+pub(crate) const TIER_PEER_WAIT_MS_MAX: u64 = 10_000;
+/// The pause before tiered storage looks again at something that was not ready.
+pub(crate) const TIER_RETRY_MS: u64 = 1000;
+/// Bytes of one partition that a fetch gets from the store, unless one batch is larger.
+pub(crate) const TIER_FETCH_BYTES_MAX: i32 = 2 << 20;
+/// Blocks from a reader's position on that are loaded before it asks.
+pub(crate) const TIER_READ_AHEAD_BLOCKS: usize = 5;
+/// How long remote records wait in memory for a consumer that may have stopped.
+pub(crate) const TIER_UNCLAIMED_MS_MAX: u64 = 10_000;
+/// Records that a partition of `__remote_log_metadata` keeps before that of its oldest segment.
+pub(crate) const TIER_HISTORY_RECORDS_MAX: i64 = 10_000;

@@ -102,9 +102,12 @@ async fn serve(
     stop: impl Future<Output = ()>,
 ) -> Result<(), Failure> {
     let registry = InBroker::configured(&loaded)?;
+    let remote = klamm_config::RemoteConfig::new(&loaded.layers);
+    let store = (remote.is_enabled && loaded.node.roles.broker).then(|| klamm_remote::open(&remote));
+    let store = store.transpose().map_err(|error| Failure::new(error.to_string()))?;
     let mut stop = Box::pin(stop);
     let started = tokio::select! {
-        started = klamm_broker::start(loaded, environment) => started,
+        started = klamm_broker::start_with_store(loaded, environment, store) => started,
         _ = &mut stop => return Ok(()),
     };
     let mut server = started.map_err(|error| Failure::new(error.to_string()))?;

@@ -33,3 +33,12 @@ pub const ROOM_BYTES_MIN: u64 = 1 << 20;
 
 /// Entries of a transaction index that a fetch reads at a time.
 pub(crate) const TRANSACTIONS_READ_MAX: u64 = 128;
+
+/// Bytes of a remote segment's batches that one request reads.
+pub const REMOTE_BLOCK_BYTES: u64 = 1 << 20;
+
+/// The same for its other files.
+pub const REMOTE_INDEX_BLOCK_BYTES: u64 = 256 << 10;
+
+/// Blocks that the reader of a remote segment holds.
+pub const REMOTE_BLOCKS_HELD_MAX: usize = 6;

@@ -23,6 +23,9 @@ pub struct LogConfig {
     pub delete: bool,
     /// Whether `cleanup.policy` has `compact`.
     pub compact: bool,
+    /// `remote.storage.enable`: the log may start before its first segment, and tiered storage applies
+    /// retention.
+    pub is_tiered: bool,
     /// `min.cleanable.dirty.ratio`: a compaction is due when a larger share of what it would go over is new.
     pub min_cleanable_dirty_ratio: f64,
     /// `min.compaction.lag.ms`: a record is not compacted before it has this age.
@@ -54,6 +57,7 @@ impl Default for LogConfig {
             retention_bytes: -1,
             delete: true,
             compact: false,
+            is_tiered: false,
             min_cleanable_dirty_ratio: 0.5,
             min_compaction_lag_ms: 0,
             max_compaction_lag_ms: i64::MAX,

@@ -25,6 +25,7 @@ mod names;
 mod open_files;
 mod producers;
 mod published;
+pub mod remote;
 mod scan;
 mod segment;
 mod verify;
@@ -47,6 +48,7 @@ pub use log::{
     AppendError, Appended, Cleanable, Compacted, CompactionError, DeletedSegments, FileSlice, FlushDue,
     Flushed, LeaderAppend, Log, LogOpening, ReadError, ReadHint, RecoveryReport, Slice, Truncation,
 };
+pub use log::{ClosedSegment, LocalSegments, SegmentSummary, TierStart};
 pub use names::{
     FileKind, FolderKind, TopicPartition, file_name, folder_name, parse_file_name, parse_folder_name,
 };

@@ -38,7 +38,7 @@ impl BatchEntry {
         self.last_offset + 1
     }
 
-    fn parse(position: u64, bytes: &[u8]) -> Result<Self, String> {
+    pub(crate) fn parse(position: u64, bytes: &[u8]) -> Result<Self, String> {
         let magic = *bytes.get(BatchHeader::MAGIC_AT).ok_or("the file ends within a batch")? as i8;
         if magic == BatchHeader::MAGIC {
             let header = BatchHeader::parse(bytes).map_err(|e| e.to_string())?;

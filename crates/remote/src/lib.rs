@@ -1,1 +1,53 @@
-//! Object stores for tiered storage: S3, Google Cloud Storage and Azure.
+//! Object stores for tiered storage: S3, Google Cloud Storage, Azure and a folder.
+//!
+//! [`open`] returns the store that a node's `klamm.remote.*` settings describe. Its requests run on threads of
+//! their own, so signatures and TLS never delay a thread that serves clients.
+
+mod clouds;
+mod store;
+
+use std::path::Path;
+use std::sync::Arc;
+
+use klamm_config::RemoteConfig;
+use klamm_log::remote::RemoteStore;
+use object_store::ObjectStore;
+use object_store::local::LocalFileSystem;
+
+use crate::store::Store;
+
+/// Settings that describe no usable store.
+#[derive(Debug, thiserror::Error)]
+#[error("tiered storage: {0}")]
+pub struct OpenError(String);
+
+/// Returns the store without contacting it.
+///
+/// # Errors
+/// A setting is missing or wrong, or a file that it names cannot be read.
+pub fn open(config: &RemoteConfig) -> Result<Arc<dyn RemoteStore>, OpenError> {
+    let objects: Arc<dyn ObjectStore> = match config.store.as_deref() {
+        Some("folder") => return folder(config),
+        Some("s3") => Arc::new(clouds::s3(config)?),
+        Some("gcs") => Arc::new(clouds::gcs(config)?),
+        Some("azure") => Arc::new(clouds::azure(config)?),
+        _ => return Err(OpenError("set klamm.remote.store to s3, gcs, azure or folder".to_owned())),
+    };
+    let at = config.endpoint.as_ref().or(config.store.as_ref()).map_or("", String::as_str);
+    let address = format!("bucket {} at {at}", clouds::bucket(config)?);
+    Ok(Arc::new(Store::start(objects, None, address, config)?))
+}
+
+/// The folder is not created: a missing one is more likely a volume that is not mounted.
+fn folder(config: &RemoteConfig) -> Result<Arc<dyn RemoteStore>, OpenError> {
+    let path = required(&config.folder, "klamm.remote.folder")?;
+    let files = LocalFileSystem::new_with_prefix(path).ok().filter(|_| Path::new(path).is_dir());
+    let files = files
+        .ok_or_else(|| OpenError(format!("klamm.remote.folder: {path} is no folder; create or mount it")))?;
+    let files = Arc::new(files.with_fsync(true));
+    Ok(Arc::new(Store::start(files.clone(), Some(files), format!("folder {path}"), config)?))
+}
+
+fn required<'c>(value: &'c Option<String>, name: &str) -> Result<&'c str, OpenError> {
+    value.as_deref().ok_or_else(|| OpenError(format!("{name} must be set")))
+}

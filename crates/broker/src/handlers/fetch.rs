@@ -35,6 +35,7 @@ use crate::replicas::partition::{FetchedPartition, Isolation, Partition, Reader,
 use crate::replicas::replication::Nearby;
 use crate::security::authorization::Resource;
 use crate::security::client_quotas::{Account, Quota};
+use crate::tier::RemoteWish;
 
 /// From this version on followers say of which incarnation they are.
 const REPLICA_STATE_SINCE: i16 = 15;
@@ -195,12 +196,12 @@ struct Fetch {
 }
 
 /// How often the partitions were asked.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Pass {
+#[derive(Clone, Copy)]
+enum Pass<'a> {
     /// For the first time: what a follower has counts.
     First,
-    /// Again, after a wait.
-    Again,
+    /// Again, with the signal that ends the request's wait.
+    Again(&'a Arc<Notify>),
 }
 
 /// What the partitions of a plan gave, in its order.
@@ -210,6 +211,8 @@ struct Fetched {
     is_urgent: bool,
     /// Whether a partition has more than a limit let through: waiting would bring nothing that fits.
     is_cut: bool,
+    /// Whether a partition waits for tiered storage.
+    awaits_remote: bool,
 }
 
 /// Has slices read into the page cache on a helper thread: one who reads last year's data must not hold up
@@ -249,27 +252,41 @@ impl Fetch {
     }
 
     /// Asks every partition once.
-    fn read(&self, pass: Pass) -> Fetched {
+    fn read(&self, pass: Pass<'_>) -> Fetched {
         let mut fetched = Fetched {
             partitions: Vec::with_capacity(self.plan.partitions.len()),
             bytes: 0,
             is_urgent: false,
             is_cut: false,
+            awaits_remote: false,
         };
         for (key, wanted) in &self.plan.partitions {
             let room = self.limits.max_bytes.saturating_sub(fetched.bytes);
             let max_bytes = room.min(wanted.max_bytes.max(0) as usize);
             let first = fetched.bytes == 0 && !self.limits.is_over_quota;
             let partition = match self.find(key) {
-                Ok(partition) => self.read_one(&partition, wanted, (max_bytes, first), pass),
+                Ok(partition) => {
+                    let mut one = self.read_one(&partition, wanted, (max_bytes, first), pass);
+                    if one.is_remote {
+                        self.remote_wish(wanted, (!first).then_some(room), pass).serve(&partition, &mut one);
+                    }
+                    one
+                }
                 Err(error_code) => self.not_here(key, error_code),
             };
             fetched.bytes += partition.record_bytes();
             fetched.is_urgent |= partition.is_urgent();
             fetched.is_cut |= partition.has_more;
+            fetched.awaits_remote |= partition.is_remote;
             fetched.partitions.push(partition);
         }
         fetched
+    }
+
+    fn remote_wish<'a>(&'a self, wanted: &Wanted, room: Option<usize>, pass: Pass<'a>) -> RemoteWish<'a> {
+        let wanted = Wanted { max_bytes: wanted.max_bytes.min(self.limits.max_bytes as i32), ..*wanted };
+        let woken = if let Pass::Again(woken) = pass { Some(woken) } else { None };
+        RemoteWish { wanted, reader: self.reader, room, broker: &self.broker, woken }
     }
 
     fn read_one(
@@ -277,7 +294,7 @@ impl Fetch {
         partition: &Arc<Partition>,
         wanted: &Wanted,
         (max_bytes, min_one_batch): (usize, bool),
-        pass: Pass,
+        pass: Pass<'_>,
     ) -> FetchedPartition {
         let is_held_up = self.is_held_up(partition);
         let (max_bytes, min_one_batch) = match is_held_up {
@@ -288,7 +305,7 @@ impl Fetch {
         fetched.has_more &= !is_held_up;
         fetched.is_throttled = self.is_throttled(partition);
         match self.reader {
-            Reader::Follower { replica_id, broker_epoch } if pass == Pass::First => {
+            Reader::Follower { replica_id, broker_epoch } if matches!(pass, Pass::First) => {
                 let who = (replica_id, broker_epoch);
                 if let Some(proposal) = partition.count_follower(who, wanted, &mut fetched) {
                     self.broker.isr_changes().propose(partition.clone(), proposal);
@@ -350,6 +367,9 @@ impl Fetch {
     }
 
     fn is_complete(&self, fetched: &Fetched) -> bool {
+        if fetched.awaits_remote && fetched.bytes == 0 && !self.limits.is_over_quota {
+            return fetched.is_urgent;
+        }
         !self.limits.may_wait
             || fetched.is_urgent
             || fetched.is_cut
@@ -360,13 +380,17 @@ impl Fetch {
     /// Waits for enough bytes, for an error, or for the request's time to pass.
     async fn wait(self) -> Result<Response, RequestError> {
         let woken = Arc::new(Notify::new());
+        let remote_wait_ms = self.broker.tier.as_ref().map_or(0, |tier| tier.config().fetch_wait_ms_max);
+        let remote_deadline =
+            self.limits.deadline.max(Instant::now() + Duration::from_millis(remote_wait_ms as u64));
         loop {
             let places = self.register(&woken);
-            let fetched = self.read(Pass::Again);
-            if self.is_complete(&fetched) || Instant::now() >= self.limits.deadline {
+            let fetched = self.read(Pass::Again(&woken));
+            let deadline = if fetched.awaits_remote { remote_deadline } else { self.limits.deadline };
+            if self.is_complete(&fetched) || Instant::now() >= deadline {
                 return self.answer(fetched);
             }
-            let _ = timeout_at(self.limits.deadline, woken.notified()).await;
+            let _ = timeout_at(deadline, woken.notified()).await;
             drop(places);
         }
     }

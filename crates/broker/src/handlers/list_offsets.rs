@@ -5,7 +5,10 @@
 //! offset could go backwards.
 
 use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
 
+use futures_util::future::join_all;
 use klamm_log::Log;
 use klamm_protocol::messages::ListOffsetsRequest;
 use klamm_protocol::messages::list_offsets_request::ListOffsetsPartition;
@@ -17,6 +20,7 @@ use klamm_security::acl::Operation;
 
 use crate::connections::request::{HandlerResult, RequestContext};
 use crate::replicas::partition::{Isolation, Partition};
+use crate::tier::{Tier, TierError};
 
 /// From this version on answers tell the leader epoch.
 const LEADER_EPOCH_SINCE: i16 = 4;
@@ -24,6 +28,9 @@ const LEADER_EPOCH_SINCE: i16 = 4;
 const NOT_AVAILABLE_SINCE: i16 = 5;
 /// The time that stands for the end.
 const LATEST: i64 = -1;
+const MAX_TIMESTAMP: i64 = -3;
+const LATEST_TIERED: i64 = -5;
+const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
 /// Who asks the leader for the whole log, and who a replica wherever it is.
 const CONSUMER: i32 = -1;
@@ -42,10 +49,10 @@ struct Special {
 const SPECIALS: &[Special] = &[
     Special { timestamp: LATEST, since: 0, find: latest },
     Special { timestamp: -2, since: 0, find: earliest },
-    Special { timestamp: -3, since: 7, find: max_timestamp },
-    Special { timestamp: -4, since: 8, find: earliest },
-    Special { timestamp: -5, since: 9, find: nothing_tiered },
-    Special { timestamp: -6, since: 11, find: nothing_tiered },
+    Special { timestamp: MAX_TIMESTAMP, since: 7, find: max_timestamp },
+    Special { timestamp: -4, since: 8, find: earliest_local },
+    Special { timestamp: LATEST_TIERED, since: 9, find: nothing_tiered },
+    Special { timestamp: EARLIEST_PENDING_UPLOAD, since: 11, find: nothing_tiered },
 ];
 
 /// An offset with its time and leader epoch, each −1 where it has none.
@@ -67,20 +74,75 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         version: context.version,
     };
     let duplicates = duplicates(&request);
-    let topics = request.topics.iter().map(|topic| {
-        let partitions = topic.partitions.iter().map(|asked| {
-            let found = if duplicates.contains(&(&*topic.name, asked.partition_index)) {
-                Err(ErrorCode::INVALID_REQUEST)
-            } else {
-                let partition = context.partition(Operation::Describe, &topic.name, asked.partition_index);
-                partition.and_then(|partition| find(&partition, asked, &asker))
+    let (mut response, mut searches) = (ListOffsetsResponse::default(), Vec::new());
+    for topic in &request.topics {
+        let mut partitions = Vec::with_capacity(topic.partitions.len());
+        for asked in &topic.partitions {
+            let partition = match duplicates.contains(&(&*topic.name, asked.partition_index)) {
+                true => Err(ErrorCode::INVALID_REQUEST),
+                false => context.partition(Operation::Describe, &topic.name, asked.partition_index),
             };
-            answer(asked.partition_index, found, context.version)
-        });
-        ListOffsetsTopicResponse { name: topic.name.clone(), partitions: partitions.collect() }
-    });
-    let topics = topics.collect();
-    context.respond(&ListOffsetsResponse { topics, ..ListOffsetsResponse::default() })
+            let found = partition.and_then(|partition| {
+                let found = find(&partition, asked, &asker)?;
+                let timestamp = asked.timestamp;
+                let may_be_remote =
+                    matches!(timestamp, 0..|MAX_TIMESTAMP| LATEST_TIERED | EARLIEST_PENDING_UPLOAD);
+                if may_be_remote && partition.config().remote_storage_enable {
+                    let place = (response.topics.len(), partitions.len());
+                    searches.push(TierSearch { place, partition, timestamp, view: asker.view });
+                }
+                Ok(found)
+            });
+            partitions.push(answer(asked.partition_index, found, context.version));
+        }
+        response.topics.push(ListOffsetsTopicResponse { name: topic.name.to_string().into(), partitions });
+    }
+    if searches.is_empty() {
+        return context.respond(&response);
+    }
+    let (broker, timeout_ms) = (context.broker.clone(), request.timeout_ms);
+    context.respond_later(async move {
+        let found = join_all(searches.iter().map(|search| search.run(Tier::of(&broker), timeout_ms))).await;
+        for (TierSearch { place: (topic, at), partition, .. }, found) in searches.iter().zip(found) {
+            response.topics[*topic].partitions[*at] = answer(partition.index(), found, asker.version);
+        }
+        Ok(response)
+    })
+}
+
+/// A question about a tiered partition that the local log cannot answer alone (KIP-1075).
+struct TierSearch {
+    /// The numbers of the topic and the partition in the response.
+    place: (usize, usize),
+    partition: Arc<Partition>,
+    timestamp: i64,
+    view: View,
+}
+
+impl TierSearch {
+    async fn run(&self, tier: Option<Tier>, timeout_ms: i32) -> Result<Found, ErrorCode> {
+        let tier = tier.ok_or(ErrorCode::KAFKA_STORAGE_ERROR)?;
+        let timeout_ms =
+            if timeout_ms > 0 { timeout_ms.into() } else { tier.config().list_offsets_timeout_ms };
+        let found = tokio::time::timeout(Duration::from_millis(timeout_ms as u64), self.find(&tier)).await;
+        found.map_err(|_| ErrorCode::REQUEST_TIMED_OUT)?.unwrap_or_else(|error| {
+            tracing::warn!("{}: cannot look up an offset in tiered storage: {error}", self.partition.name());
+            Err(ErrorCode::KAFKA_STORAGE_ERROR)
+        })
+    }
+
+    async fn find(&self, tier: &Tier) -> Result<Result<Found, ErrorCode>, TierError> {
+        let (partition, log) = (&self.partition, Arc::clone(&self.partition.log()));
+        Ok(match self.timestamp {
+            EARLIEST_PENDING_UPLOAD => Ok(at_offset(&log, tier.copied_to(partition).await?)),
+            LATEST_TIERED => {
+                let last = tier.copied_to(partition).await? - 1;
+                Ok(if last < log.log_start_offset() { Found::NONE } else { at_offset(&log, last) })
+            }
+            MAX_TIMESTAMP => visible(&log, Ok(tier.max_timestamp_record(partition).await?), self.view),
+            time => visible(&log, Ok(tier.offset_for_timestamp(partition, time).await?), self.view),
+        })
+    }
 }
 
 /// Partitions that the request names more than once.
@@ -149,7 +211,15 @@ fn max_timestamp(log: &Log, view: View) -> Result<Found, ErrorCode> {
     visible(log, found, view)
 }
 
-/// There is no tiered storage, so nothing is in it.
+fn earliest_local(log: &Log, _: View) -> Result<Found, ErrorCode> {
+    Ok(at_offset(log, log.local_log_start_offset()))
+}
+
+fn at_offset(log: &Log, offset: i64) -> Found {
+    Found { timestamp: -1, offset, leader_epoch: log.epoch_for_offset(offset).unwrap_or(-1) }
+}
+
+/// The answer for a topic that is not tiered.
 fn nothing_tiered(_: &Log, _: View) -> Result<Found, ErrorCode> {
     Ok(Found::NONE)
 }

@@ -165,7 +165,7 @@ impl ShareFetch {
             let is_last = Instant::now() >= self.deadline;
             let available = || known().map(|shared| shared.available_bytes(&self.settings, self.max_bytes));
             if is_last || self.min_bytes <= 1 || available().sum::<usize>() >= self.min_bytes {
-                let taken = self.take(&shared);
+                let taken = self.take(&shared, &woken);
                 if is_last || taken.iter().any(|(_, taken)| taken.is_urgent()) {
                     return Ok(taken);
                 }
@@ -190,6 +190,7 @@ impl ShareFetch {
     fn take(
         &self,
         shared: &[(SessionPartition, Result<Arc<SharedPartition>, ErrorCode>)],
+        woken: &Arc<Notify>,
     ) -> Vec<(SessionPartition, Taken)> {
         let now_ms = self.broker.environment().clock.monotonic_ms();
         let (mut records, mut bytes) = (0, 0);
@@ -205,6 +206,9 @@ impl ShareFetch {
                 acquisition,
                 bytes_max: self.max_bytes.saturating_sub(bytes),
                 min_one_batch: bytes == 0,
+                broker: &self.broker,
+                woken,
+                request_bytes_max: self.max_bytes,
             };
             let taken = match shared {
                 Ok(_) if records >= self.records_max => Taken::default(),

@@ -25,6 +25,7 @@ mod quorum;
 mod requests;
 mod scrape;
 mod server;
+mod tier;
 mod traffic;
 
 use std::sync::{Arc, OnceLock};

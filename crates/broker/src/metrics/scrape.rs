@@ -34,6 +34,7 @@ pub(super) fn write(page: &mut Page, broker: &Broker) {
     let groups = GroupSamples::of(broker.groups(), &hosted);
     groups.write(page);
     coordination::write(page, broker);
+    super::tier::write(page, broker);
     let help = "Things whose series are left out, because there are more than the page may show.";
     let mut omitted = page.family("klamm_metrics_omitted", Kind::Gauge, help);
     omitted.sample(&[("of", "topics")], topics_omitted);

@@ -137,6 +137,9 @@ impl MetadataPublisher {
             }
             Err(conflict) => tracing::warn!("ignoring the broker settings from the metadata log: {conflict}"),
         }
+        if let Some(tier) = &self.broker.tier {
+            tier.configure(klamm_config::RemoteConfig::new(&layers));
+        }
         self.broker.layers.store(Arc::new(layers));
         self.broker.security.transport.settings_changed();
         offline_directories::cordon(&self.broker);

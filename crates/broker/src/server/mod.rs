@@ -12,8 +12,9 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use klamm_config::load::Loaded;
-use klamm_config::{BrokerConfig, Layers, NodeConfig};
+use klamm_config::{BrokerConfig, Layers, NodeConfig, RemoteConfig};
 use klamm_controller::ControllerConfig;
+use klamm_log::remote::RemoteStore;
 use klamm_log::{DirsError, LogDirectory, LogDirs, StorageError};
 use klamm_metadata::{MetadataImage, features};
 use klamm_replica::FetchSessions;
@@ -51,6 +52,7 @@ use crate::replicas::share::SharedPartitions;
 use crate::replicas::throttles::Throttles;
 use crate::server::registration::{Registration, RegistrationError};
 use crate::server::storage::{DirectoryError, Storage, log_threads, random_uuid};
+use crate::tier::{self, TierState};
 
 pub(crate) mod format;
 pub(crate) mod metadata_start;
@@ -112,6 +114,11 @@ pub enum StartError {
     /// The controller refused this broker, or was not there.
     #[error(transparent)]
     Registration(#[from] RegistrationError),
+    /// Tiered storage is on, and the program gave no store.
+    #[error(
+        "remote.log.storage.system.enable is true, but this program starts its broker without a remote store"
+    )]
+    NoRemoteStore,
     /// The broker was stopped while it started.
     #[error(transparent)]
     Stopped(#[from] ExecutorStopped),
@@ -128,7 +135,24 @@ impl From<MetadataLogError> for StartError {
 /// # Errors
 /// What keeps it from starting, naming it. Nothing on disk is lost by trying again.
 pub async fn start(loaded: Loaded, environment: Environment) -> Result<Server, StartError> {
+    start_with_store(loaded, environment, None).await
+}
+
+/// Starts a broker with the store that `remote.log.storage.system.enable=true` needs.
+///
+/// # Errors
+/// As [`start`].
+pub async fn start_with_store(
+    loaded: Loaded,
+    environment: Environment,
+    store: Option<Arc<dyn RemoteStore>>,
+) -> Result<Server, StartError> {
     let Loaded { layers, node, broker: config, .. } = loaded;
+    let remote = RemoteConfig::new(&layers);
+    let tier = match remote.is_enabled && node.roles.broker {
+        true => Some(Arc::new(TierState::new(store.ok_or(StartError::NoRemoteStore)?, remote))),
+        false => None,
+    };
     let security = Security::new(&layers, &node)?;
     security.transport.fetch_signing_keys().await.map_err(SecurityError::from)?;
     let sockets = sockets::open(&environment, &node, &config).await?;
@@ -139,7 +163,9 @@ pub async fn start(loaded: Loaded, environment: Environment) -> Result<Server, S
         let open = move || storage::open(&opening, &node, (&settings.0, &settings.1), &ports);
         environment.blocking(open).await??
     };
-    Starting { layers, node, config, security, environment, sockets, metrics_socket, opened }.finish().await
+    Starting { layers, node, config, security, environment, sockets, metrics_socket, opened }
+        .finish(tier)
+        .await
 }
 
 /// Everything that is open when the tasks begin.
@@ -155,7 +181,7 @@ struct Starting {
 }
 
 impl Starting {
-    async fn finish(self) -> Result<Server, StartError> {
+    async fn finish(self, tier: Option<Arc<TierState>>) -> Result<Server, StartError> {
         let Self { layers, node, config, mut security, environment, sockets, metrics_socket, opened } = self;
         security.stored_credentials = StoredCredentials::new(&opened.metadata);
         let (controller, requests) = ControllerHandle::new();
@@ -189,6 +215,7 @@ impl Starting {
             directory_assignments: Default::default(),
             isr_changes: Default::default(),
             throttles: Throttles::new(&config),
+            tier,
             fetchers: Fetchers::new(node.inter_broker_listener.clone()),
             connections: ConnectionCount::default(),
             security,
@@ -398,6 +425,7 @@ fn start_broker_tasks(broker: &Arc<Broker>, registration: Arc<Registration>) {
     let alive = broker.clone();
     broker.environment().spawn(Place::Control, move || registration.keep_alive(alive));
     replication::start(broker);
+    tier::start(broker);
 }
 
 impl Server {

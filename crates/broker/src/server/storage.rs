@@ -368,7 +368,11 @@ impl StoredSettings {
         if let Some(known) = self.known.lock().get(topic) {
             return known.clone();
         }
-        let (settings, _) = PartitionSettings::stored(&self.image, topic, &self.layers, &self.config);
+        let (mut settings, _) = PartitionSettings::stored(&self.image, topic, &self.layers, &self.config);
+        // The topic may be tiered by now. A log keeps its remote records until current metadata denies that.
+        if !settings.log.compact && klamm_config::RemoteConfig::new(&self.layers).is_enabled {
+            Arc::make_mut(&mut settings.log).is_tiered = true;
+        }
         self.known.lock().insert(topic.to_owned(), settings.log.clone());
         settings.log
     }

@@ -46,12 +46,17 @@ pub(crate) fn write<L: CheckpointLine>(
     entries: &[L],
     sync: bool,
 ) -> Result<(), StorageError> {
+    write_text(disk, path, &text(entries), sync)
+}
+
+/// Returns the content of a checkpoint.
+pub(crate) fn text<L: CheckpointLine>(entries: &[L]) -> String {
     let mut text = format!("{VERSION}\n{}\n", entries.len());
     for entry in entries {
         entry.write(&mut text);
         text.push('\n');
     }
-    write_text(disk, path, &text, sync)
+    text
 }
 
 /// A small text file; `None` when there is no such file.
@@ -70,7 +75,7 @@ fn write_text(disk: &dyn Disk, path: &Path, text: &str, sync: bool) -> Result<()
     disk::replace_file(disk, path, text.as_bytes(), sync).map_err(|e| StorageError::new("write", path, e))
 }
 
-fn parse<L: CheckpointLine>(text: &str) -> Result<Vec<L>, String> {
+pub(crate) fn parse<L: CheckpointLine>(text: &str) -> Result<Vec<L>, String> {
     let mut lines = text.lines();
     match lines.next().map(str::trim) {
         Some(VERSION) => {}

@@ -269,7 +269,7 @@ fn append(future: &Log, bytes: &[u8], now_ms: i64) -> Result<Appended, AppendErr
     let append = || future.append_as_follower(bytes, i32::MAX, now_ms);
     match append() {
         Err(AppendError::UnexpectedOffset { found, log_end_offset })
-            if found < log_end_offset && future.log_start_offset() == log_end_offset =>
+            if found < log_end_offset && future.local_log_start_offset() == log_end_offset =>
         {
             future.truncate_fully_and_start_at(found, found, now_ms)?;
             append()
@@ -282,6 +282,9 @@ fn append(future: &Log, bytes: &[u8], now_ms: i64) -> Result<Appended, AppendErr
 /// records; or its start has gone past what was copied. What the two agree on stays, as between a follower
 /// and its leader.
 fn cut_where_they_part(current: &Log, future: &Log, now_ms: i64) -> Result<(), MoveError> {
+    if current.is_remote(future.log_end_offset().max(current.log_start_offset())) {
+        future.start_from_tier(&current.local_start()?, now_ms)?;
+    }
     let start = current.log_start_offset();
     if future.log_end_offset() < start {
         future.truncate_fully_and_start_at(start, start, now_ms)?;

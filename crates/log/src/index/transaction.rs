@@ -38,7 +38,7 @@ impl AbortedTransaction {
         bytes
     }
 
-    fn from_bytes(bytes: &[u8]) -> Option<Self> {
+    pub(crate) fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let (version, rest) = bytes.split_first_chunk::<2>()?;
         let number = |n: usize| rest.get(n * 8..n * 8 + 8)?.try_into().ok().map(i64::from_be_bytes);
         let entry = Self {

@@ -25,6 +25,7 @@ mod read;
 mod recover;
 mod retention;
 mod snapshots;
+mod tier;
 mod truncate;
 
 use std::ops::ControlFlow;
@@ -41,6 +42,7 @@ pub use flush::Flushed;
 pub use open::{LogOpening, RecoveryReport, Truncation};
 pub use read::{FileSlice, ReadError, ReadHint, Slice};
 pub use retention::DeletedSegments;
+pub use tier::{ClosedSegment, LocalSegments, SegmentSummary, TierStart};
 
 use crate::config::LogConfig;
 use crate::epochs::{EpochEnd, EpochStart, LEADER_EPOCH_CHECKPOINT, LeaderEpochs};
@@ -117,7 +119,9 @@ impl Log {
 
     /// Replaces the settings.
     pub fn set_config(&self, config: Arc<LogConfig>) {
-        self.config.store(config);
+        if self.config.swap(config).is_tiered {
+            self.leave_tier_if_disabled(&mut self.lock());
+        }
     }
 
     /// The first offset that may be read.
@@ -185,6 +189,7 @@ impl Log {
     pub fn begin_epoch(&self, leader_epoch: i32, is_alone: bool) {
         let mut state = self.state.lock();
         (state.leader_epoch, state.is_alone) = (leader_epoch, is_alone);
+        self.leave_tier_if_disabled(&mut state);
         if is_alone {
             self.gap.store(NO_GAP, Ordering::Release);
         }
@@ -219,7 +224,7 @@ impl Log {
     }
 
     fn set_high_watermark_locked(&self, state: &mut State, offset: i64) -> i64 {
-        let offset = offset.min(self.log_end_offset()).max(self.log_start_offset());
+        let offset = offset.min(self.log_end_offset()).max(self.local_log_start_offset());
         self.high_watermark.store(offset, Ordering::Release);
         state.producers.on_high_watermark(offset);
         self.publish_first_unstable(state);
@@ -353,7 +358,8 @@ impl Log {
         assert!(self.recovery_point() <= end, "{} <= {end}", self.recovery_point());
         let segments = self.segments.load();
         assert!(segments.windows(2).all(|pair| pair[0].end().0 <= pair[1].base_offset()), "segments overlap");
-        assert!(segments[0].base_offset() <= start, "the log start is in a segment");
+        let may_be_remote = self.config.load().is_tiered || state.leader_epoch < 0;
+        assert!(segments[0].base_offset() <= start || may_be_remote, "the log start is in a segment");
         assert!(segments[segments.len() - 1].end().0 <= end, "the last segment ends at the log end");
         assert_eq!(state.producers.end_offset(), end, "producer state is that of the log end");
         state.producers.check_invariants();

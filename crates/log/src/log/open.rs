@@ -119,7 +119,7 @@ impl Log {
             snapshots.unsynced_from(opening.recovery_point);
         }
         let end_offset = producers.end_offset();
-        let base_offset = segments[0].base_offset();
+        let base_offset = if opening.config.is_tiered { 0 } else { segments[0].base_offset() };
         let log_start_offset = opening.log_start_offset.max(base_offset);
         let mut epochs = epochs.unwrap_or_default();
         epochs.truncate_from_end(end_offset);

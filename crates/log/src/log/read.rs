@@ -142,6 +142,9 @@ impl Log {
         }
         let end_offset = end_offset.min(log_end_offset);
         let segments = self.segments.load();
+        if offset < segments[0].base_offset() {
+            return Err(self.out_of_range(offset));
+        }
         for segment in &segments[floor(&segments, offset)..] {
             if offset >= end_offset {
                 break;
@@ -192,7 +195,7 @@ impl Segment {
         hint: Option<ReadHint>,
     ) -> Result<Option<FileSlice>, StorageError> {
         let (next_offset, size) = self.end();
-        if offset >= next_offset {
+        if offset >= next_offset || offset < self.base_offset() {
             return Ok(None);
         }
         let hint = hint.filter(|hint| hint.segment == self.id() && hint.offset == offset);

@@ -33,7 +33,7 @@ impl Log {
         self.advance_log_start_locked(&mut state, offset.min(self.high_watermark()))
     }
 
-    fn advance_log_start_locked(&self, state: &mut State, offset: i64) -> bool {
+    pub(super) fn advance_log_start_locked(&self, state: &mut State, offset: i64) -> bool {
         if offset <= self.log_start_offset() {
             return false;
         }
@@ -65,6 +65,7 @@ impl Log {
             limit if limit >= 0 => self.size() as i64 - limit,
             _ => 0,
         };
+        let expires = config.delete && !config.is_tiered;
         let mut count = 0;
         for (number, segment) in segments.iter().enumerate() {
             let next_base = segments.get(number + 1).map(|next| next.base_offset());
@@ -74,12 +75,11 @@ impl Log {
                 break;
             }
             let is_below_start = next_base.is_some_and(|base| base <= start);
-            let is_excess = config.delete && config.retention_bytes >= 0 && excess >= size;
-            let is_old = config.delete
-                && config.retention_ms >= 0
-                && self.age_ms(segment, now_ms)? > config.retention_ms;
+            let is_excess = expires && config.retention_bytes >= 0 && excess >= size;
+            let is_old =
+                expires && config.retention_ms >= 0 && self.age_ms(segment, now_ms)? > config.retention_ms;
             if !(is_below_start || is_excess || is_old) {
-                if config.delete && config.retention_ms >= 0 && next_base.is_some() {
+                if expires && config.retention_ms >= 0 && next_base.is_some() {
                     self.warn_of_future(segment, now_ms)?;
                 }
                 break;
@@ -117,7 +117,7 @@ impl Log {
         Ok(now_ms.saturating_sub(modified_ms))
     }
 
-    fn delete_first(
+    pub(super) fn delete_first(
         &self,
         state: &mut State,
         count: usize,
@@ -131,7 +131,9 @@ impl Log {
         let (deleted, kept) = segments.split_at(count);
         let bytes = deleted.iter().map(|segment| segment.size()).sum();
         if count > 0 {
-            self.advance_log_start_locked(state, kept[0].base_offset());
+            if !self.config.load().is_tiered {
+                self.advance_log_start_locked(state, kept[0].base_offset());
+            }
             self.segments.store(Arc::new(kept.to_vec()));
         }
         let due_ms = now_ms.saturating_add(self.config.load().file_delete_delay_ms);

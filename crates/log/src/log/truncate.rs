@@ -15,6 +15,8 @@ impl Log {
     pub fn truncate_to(&self, offset: i64, now_ms: i64) -> Result<bool, StorageError> {
         let exclusion = self.flush.exclude();
         let mut state = self.lock();
+        // The producer state at a remote offset is not known here, so the replica starts over.
+        let offset = if self.is_remote(offset) { self.log_start_offset() } else { offset };
         self.compacted_to.fetch_min(offset, Ordering::AcqRel);
         if offset >= self.log_end_offset() {
             self.epochs.write().truncate_from_end(self.log_end_offset());

@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 pub(crate) use append::{Appender, NewBatch};
 pub(crate) use recover::RecoveryStart;
 pub use search::RecordPosition;
+pub(crate) use search::find_in_batch;
 
 use crate::error::StorageError;
 use crate::files::{FileHandle, Home, SegmentFile, Stage};
@@ -156,7 +157,7 @@ impl Segment {
         self.files().into_iter().for_each(|file| file.close());
     }
 
-    fn files(&self) -> [&Arc<SegmentFile>; 4] {
+    pub(crate) fn files(&self) -> [&Arc<SegmentFile>; 4] {
         [&self.log, self.offset_index.file(), self.time_index.file(), self.transaction_index.file()]
     }
 }

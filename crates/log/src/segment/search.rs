@@ -197,19 +197,27 @@ impl Segment {
         wanted: impl Fn(i64, i64) -> bool,
     ) -> Result<Option<RecordPosition>, StorageError> {
         let bytes = self.read_batch(batch)?;
-        let damaged = |what: String| StorageError::damaged("read", &self.log.path(), what);
-        let parsed = AnyBatch::parse(&bytes).map_err(|e| damaged(e.to_string()))?;
-        let leader_epoch =
-            batch.header.map(|header| header.partition_leader_epoch).filter(|epoch| *epoch >= 0);
-        let mut records = parsed.records(DecompressLimits::default()).map_err(|e| damaged(e.to_string()))?;
-        while let Some(record) = records.next_record().map_err(|e| damaged(e.to_string()))? {
-            if wanted(record.offset, record.timestamp) {
-                let (offset, timestamp) = (record.offset, record.timestamp);
-                return Ok(Some(RecordPosition { offset, timestamp, leader_epoch }));
-            }
-        }
-        Ok(None)
+        find_in_batch(batch, &bytes, wanted)
+            .map_err(|what| StorageError::damaged("read", &self.log.path(), what))
     }
+}
+
+/// Returns the batch's first record whose offset and timestamp are wanted. The error describes damage.
+pub(crate) fn find_in_batch(
+    batch: &BatchEntry,
+    bytes: &[u8],
+    wanted: impl Fn(i64, i64) -> bool,
+) -> Result<Option<RecordPosition>, String> {
+    let parsed = AnyBatch::parse(bytes).map_err(|e| e.to_string())?;
+    let leader_epoch = batch.header.map(|header| header.partition_leader_epoch).filter(|epoch| *epoch >= 0);
+    let mut records = parsed.records(DecompressLimits::default()).map_err(|e| e.to_string())?;
+    while let Some(record) = records.next_record().map_err(|e| e.to_string())? {
+        if wanted(record.offset, record.timestamp) {
+            let (offset, timestamp) = (record.offset, record.timestamp);
+            return Ok(Some(RecordPosition { offset, timestamp, leader_epoch }));
+        }
+    }
+    Ok(None)
 }
 
 /// A record found by its timestamp.

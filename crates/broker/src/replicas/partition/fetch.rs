@@ -62,6 +62,8 @@ pub(crate) struct FetchedPartition {
     pub(crate) slice: Option<FileSlice>,
     /// Whether there are more records than a limit of the request let through.
     pub(crate) has_more: bool,
+    /// Whether the records have yet to come from tiered storage.
+    pub(crate) is_remote: bool,
     /// Whether what it sends counts against the bound on what followers get.
     pub(crate) is_throttled: bool,
     /// Where the slice counts when it is sent.
@@ -81,6 +83,7 @@ impl FetchedPartition {
             preferred_read_replica: None,
             slice: None,
             has_more: false,
+            is_remote: false,
             is_throttled: false,
             traffic: None,
         }
@@ -97,7 +100,13 @@ impl FetchedPartition {
 
     /// An answer that sends a consumer elsewhere.
     pub(crate) fn preferring(self, replica_id: i32) -> Self {
-        Self { preferred_read_replica: Some(replica_id), slice: None, traffic: None, ..self }
+        Self {
+            preferred_read_replica: Some(replica_id),
+            slice: None,
+            is_remote: false,
+            traffic: None,
+            ..self
+        }
     }
 
     /// What a fetch session remembers of it.
@@ -186,7 +195,34 @@ impl Partition {
             Ok(slice) => self.take_slice(slice, wanted.fetch_offset, reader, &mut fetched),
             Err(error) => fetched.error_code = self.read_error(wanted.fetch_offset, &error),
         }
+        // Asked last, because a segment that is evicted during the read takes its aborted transactions along.
+        if log.is_remote(wanted.fetch_offset) {
+            let is_remote = matches!(reader, Reader::Consumer { .. });
+            let error_code =
+                if is_remote { ErrorCode::NONE } else { ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE };
+            return FetchedPartition {
+                error_code,
+                is_remote,
+                slice: None,
+                has_more: false,
+                traffic: None,
+                ..fetched
+            };
+        }
         fetched
+    }
+
+    /// Completes an answer with records from tiered storage.
+    pub(crate) fn take_remote(
+        &self,
+        slice: FileSlice,
+        aborted: Option<&[klamm_log::AbortedTransaction]>,
+        fetched: &mut FetchedPartition,
+    ) {
+        fetched.aborted_transactions =
+            aborted.map(|aborted| aborted.iter().map(aborted_transaction).collect());
+        (fetched.slice, fetched.has_more, fetched.is_remote) = (Some(slice), true, false);
+        fetched.traffic = Some(self.traffic.clone());
     }
 
     /// What a fetch from `offset` on would read from the device, on the way to its answer or with it.

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use klamm_log::{FlushDue, Log, StorageError};
+use klamm_log::{FlushDue, Log, StorageError, TierStart};
 use klamm_protocol::ErrorCode;
 use klamm_replica::follower::{OutOfRange, out_of_range, truncation};
 use klamm_replica::{EpochEnd, Position};
@@ -174,6 +174,15 @@ impl Partition {
                 self.noted(&log, log.truncate_fully_and_start_at(offset, offset, now_ms))
             }
         }
+    }
+
+    /// Replaces the log by an empty one behind the records in tiered storage. Waits for the disk.
+    pub(crate) fn start_from_tier(&self, asked: Position, start: &TierStart) -> Result<(), FollowError> {
+        let _leader = self.leader.lock();
+        self.check_following(asked)?;
+        let log = self.log();
+        self.hints.clear();
+        self.noted(&log, log.start_from_tier(start, self.environment.clock.now_ms()))
     }
 
     /// Puts everything in the log on the device. Waits for the disk.

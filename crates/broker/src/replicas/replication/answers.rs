@@ -15,6 +15,7 @@ use super::fetcher::back_off_ms;
 use crate::broker::Broker;
 use crate::peers::{PeerConnection, PeerError};
 use crate::replicas::partition::{FetchedRecords, FollowError, Partition};
+use crate::tier::Tier;
 
 /// The time that stands for the log's end.
 const LATEST: i64 = -1;
@@ -48,7 +49,7 @@ pub(super) type Duties = Vec<(FetchKey, Position, Duty)>;
 
 /// Takes what can be taken at once.
 pub(super) fn take(
-    broker: &Broker,
+    broker: &Arc<Broker>,
     fetcher: &mut Fetcher,
     followed: &mut BTreeMap<FetchKey, Followed>,
     response: &FetchResponse<'_>,
@@ -61,6 +62,11 @@ pub(super) fn take(
     }
     for (key, data) in partitions(response) {
         let (Some(asked), Some(known)) = (fetcher.position(key), followed.get_mut(&key)) else { continue };
+        if data.error_code == ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE
+            && let Some(tier) = Tier::of(broker)
+        {
+            tier.start_follower(known.partition.clone(), asked);
+        }
         match take_one(&known.partition, asked, data) {
             Ok(None) => {
                 known.failures = 0;

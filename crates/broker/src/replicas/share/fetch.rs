@@ -6,12 +6,15 @@ use klamm_net::FileSlice;
 use klamm_protocol::ErrorCode;
 use klamm_replica::Wanted;
 use klamm_replica::share::{AcquiredRecords, Acquisition, FetchedBatches, SharePartition, mark_aborted};
+use tokio::sync::Notify;
 
 use super::log_batches::{Reach, log_batches, narrow};
 use super::settings::ShareSettings;
 use super::shared_partition::{Phase, SharedPartition};
+use crate::broker::Broker;
 use crate::metrics::Traffic;
 use crate::replicas::partition::Reader;
+use crate::tier::RemoteWish;
 
 /// What a member wants of a partition.
 pub(crate) struct Wish<'w> {
@@ -19,6 +22,11 @@ pub(crate) struct Wish<'w> {
     pub(crate) bytes_max: usize,
     /// Whether a whole batch is given even if it is larger.
     pub(crate) min_one_batch: bool,
+    pub(crate) broker: &'w Arc<Broker>,
+    /// Notified when records from tiered storage have arrived.
+    pub(crate) woken: &'w Arc<Notify>,
+    /// The request's limit, which is the size of reads from tiered storage.
+    pub(crate) request_bytes_max: usize,
 }
 
 /// What a member gets of a partition.
@@ -88,7 +96,13 @@ impl SharedPartition {
         }
         let wanted = self.wanted(fetch_offset, wish.bytes_max);
         let reader = Reader::Consumer { isolation: settings.isolation, from_follower: false };
-        let fetched = self.partition.fetch(&wanted, wish.bytes_max, wish.min_one_batch, reader);
+        let mut fetched = self.partition.fetch(&wanted, wish.bytes_max, wish.min_one_batch, reader);
+        if fetched.is_remote {
+            let wanted = self.wanted(fetch_offset, wish.request_bytes_max);
+            let (room, woken) = ((!wish.min_one_batch).then_some(wish.bytes_max), Some(wish.woken));
+            RemoteWish { wanted, reader, room, broker: wish.broker, woken }
+                .serve(&self.partition, &mut fetched);
+        }
         match fetched.error_code {
             ErrorCode::NONE => {}
             ErrorCode::OFFSET_OUT_OF_RANGE => {
@@ -126,7 +140,8 @@ impl SharedPartition {
         let Phase::Active(machine) = &mut *phase else { return 0 };
         let Some(offset) = machine.next_fetch_offset() else { return 0 };
         let reader = Reader::Consumer { isolation: settings.isolation, from_follower: false };
-        self.partition.fetch(&self.wanted(offset, bytes_max), bytes_max, true, reader).record_bytes()
+        let fetched = self.partition.fetch(&self.wanted(offset, bytes_max), bytes_max, true, reader);
+        if fetched.is_remote { bytes_max } else { fetched.record_bytes() }
     }
 
     /// What has to be read from the device before the next records can be acquired.

@@ -145,7 +145,7 @@ impl SharedPartition {
         reset: OffsetReset,
         state_epoch: i32,
     ) -> Result<i64, ErrorCode> {
-        let start_offset = self.first_offset(reset, broker.environment().clock.now_ms())?;
+        let start_offset = self.first_offset(broker, reset).await?;
         if reset == OffsetReset::Latest {
             let change = ShareStateChange {
                 state_epoch,
@@ -163,13 +163,18 @@ impl SharedPartition {
     }
 
     /// Where a group begins that has never consumed the partition.
-    fn first_offset(&self, reset: OffsetReset, now_ms: i64) -> Result<i64, ErrorCode> {
-        let log = self.partition.log();
+    async fn first_offset(&self, broker: &Arc<Broker>, reset: OffsetReset) -> Result<i64, ErrorCode> {
+        let log = Arc::clone(&self.partition.log());
         let found = match reset {
             OffsetReset::Earliest => return Ok(log.log_start_offset()),
             OffsetReset::Latest => None,
             OffsetReset::ByDuration { ms } => {
-                log.offset_for_timestamp(now_ms.saturating_sub(ms)).map_err(|error| {
+                let timestamp = broker.environment().clock.now_ms().saturating_sub(ms);
+                let found = match crate::tier::Tier::of(broker) {
+                    Some(tier) => tier.offset_for_timestamp(&self.partition, timestamp).await,
+                    None => log.offset_for_timestamp(timestamp).map_err(Into::into),
+                };
+                found.map_err(|error| {
                     tracing::error!("cannot look up an offset by timestamp: {error}");
                     ErrorCode::KAFKA_STORAGE_ERROR
                 })?

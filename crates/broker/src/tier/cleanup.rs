@@ -1,0 +1,121 @@
+//! Removes the objects of deleted topics, and sweeps up objects that arrived after their segment was removed.
+//!
+//! Both need a record in this cluster's metadata topic that names the partition. A folder that the catalog has
+//! never heard of stays, even under this cluster's id: clusters from one template share their id.
+
+use std::time::Duration;
+
+use klamm_log::remote::{parse_partition_folder, parse_segment_folder, partition_folder};
+use klamm_metadata::TopicIdPartition;
+use klamm_replica::tier::METADATA_TOPIC;
+
+use super::counters::led;
+use super::{Tier, TierError};
+use crate::limits::TIER_HISTORY_RECORDS_MAX;
+
+impl Tier {
+    /// A deleted partition has no leader, so the leader of its records in the metadata topic cleans up.
+    pub(super) async fn remove_deleted_topics(self) {
+        let deleted: Vec<_> = {
+            let (replay, image) = (self.state.replay.lock(), self.broker.image());
+            let (catalog, hosted) = (&replay.catalog, self.broker.hosted());
+            let is_led =
+                |home| hosted.partition(METADATA_TOPIC, home).is_some_and(|it| it.leadership().is_here);
+            let is_due = |id| {
+                replay.is_current(id)
+                    && catalog.is_deleted(id, &image)
+                    && catalog.home(id).is_some_and(is_led)
+            };
+            catalog
+                .logs()
+                .filter(|(id, _)| is_due(*id))
+                .map(|(id, log)| (id, log.topic().to_owned()))
+                .collect()
+        };
+        for (id, topic) in deleted {
+            match self.remove_partition(&topic, id).await {
+                Ok(()) => {
+                    tracing::info!("{topic}-{}: removed the deleted topic's remote segments", id.partition)
+                }
+                Err(error) => {
+                    return tracing::warn!(
+                        "the remote segments of deleted topic {topic} stay for now: {error}"
+                    );
+                }
+            }
+        }
+    }
+
+    async fn remove_partition(&self, topic: &str, id: TopicIdPartition) -> Result<(), TierError> {
+        let folder = partition_folder(self.broker.cluster_id(), topic, id.partition, id.topic_id);
+        self.state.store.remove_folder(&folder).await?;
+        self.write(id, &self.author(topic, id).partition_removed()).await
+    }
+
+    /// The first sweep also tells the operator at once whether the store can be reached.
+    pub(super) async fn sweep_for_ever(self) {
+        loop {
+            match self.state.store.folders(self.broker.cluster_id()).await {
+                Ok(folders) => self.sweep(folders).await,
+                Err(error) => tracing::error!(
+                    "the remote store cannot be reached, so segments stay on the local disk; \
+                     check the klamm.remote.* settings: {error}"
+                ),
+            }
+            tokio::time::sleep(Duration::from_millis(self.config().sweep_interval_ms as u64)).await;
+        }
+    }
+
+    async fn sweep(&self, folders: Vec<String>) {
+        for name in folders {
+            let Some((partition, topic_id)) = parse_partition_folder(&name) else { continue };
+            let folder = format!("{}/{name}", self.broker.cluster_id());
+            if let Err(error) = self.sweep_partition(&folder, TopicIdPartition { topic_id, partition }).await
+            {
+                return tracing::warn!("the sweep of the remote store stops until next time: {error}");
+            }
+        }
+        self.trim_metadata_topic();
+    }
+
+    async fn sweep_partition(&self, folder: &str, id: TopicIdPartition) -> Result<(), TierError> {
+        let (store, replay) = (&self.state.store, &self.state.replay);
+        let was_removed = {
+            let catalog = &replay.lock().catalog;
+            catalog.home(id).is_none() && catalog.is_deleted(id, &self.broker.image())
+        };
+        if was_removed {
+            return Ok(store.remove_folder(folder).await?);
+        }
+        let Some(log_start) = led(&self.broker.hosted(), id).map(|it| it.log_start_offset()) else {
+            return Ok(());
+        };
+        let is_orphan = |name: &String| {
+            let is_orphan =
+                |(last, segment)| replay.lock().catalog.log(id).is_orphan(segment, last, log_start);
+            parse_segment_folder(name).is_some_and(is_orphan)
+        };
+        let names = store.folders(folder).await?;
+        if names.iter().any(is_orphan) {
+            // Every listed segment was announced before the listing, so the catalog has it after this.
+            self.catch_up(id).await?;
+            for name in names.into_iter().filter(is_orphan) {
+                store.remove_folder(&format!("{folder}/{name}")).await?;
+                tracing::info!(
+                    "removed {folder}/{name} from the remote store: the remains of a deleted segment"
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Deletes the records of segments that are long gone, so that a start does not take ever longer.
+    fn trim_metadata_topic(&self) {
+        let hosted = self.broker.hosted();
+        for partition in hosted.by_name(METADATA_TOPIC).into_iter().flat_map(|topic| topic.partitions()) {
+            let needed_from = self.state.replay.lock().catalog.needed_from(partition.index());
+            // This fails on a follower, and while there are few records.
+            let _ = partition.delete_records((needed_from - TIER_HISTORY_RECORDS_MAX).max(0));
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! The figures of tiered storage by topic, for metrics.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use klamm_metadata::TopicIdPartition;
+use klamm_replica::tier::{Backlog, SegmentState};
+
+use super::{Tier, TierState};
+use crate::replicas::partition::{HostedTopics, Partition};
+
+/// A counter or a gauge.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Figure {
+    CopyRequests,
+    CopyErrors,
+    CopyBytes,
+    CopyThrottleMs,
+    FetchRequests,
+    FetchErrors,
+    FetchBytes,
+    FetchThrottleMs,
+    DeleteRequests,
+    DeleteErrors,
+    FollowerStarts,
+    FollowerErrors,
+    CopyLagBytes,
+    CopyLagSegments,
+    DeleteLagBytes,
+    DeleteLagSegments,
+    SizeBytes,
+    Segments,
+}
+
+/// Figures by topic. Those without a topic are the broker's sums.
+#[derive(Clone, Default)]
+pub(crate) struct Figures(pub(crate) BTreeMap<Figure, BTreeMap<Option<Arc<str>>, u64>>);
+
+impl Figures {
+    fn add(&mut self, topic: &Arc<str>, figure: Figure, amount: u64) {
+        for topic in [None, Some(topic.clone())] {
+            *self.0.entry(figure).or_default().entry(topic).or_default() += amount;
+        }
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Counters {
+    counted: Figures,
+    pub(super) copy_lags: BTreeMap<TopicIdPartition, Backlog>,
+}
+
+impl Counters {
+    pub(super) fn forget_all_but(&mut self, hosted: &HostedTopics) {
+        for topics in self.counted.0.values_mut() {
+            topics.retain(|topic, _| topic.as_ref().is_none_or(|topic| hosted.by_name(topic).is_some()));
+        }
+        self.copy_lags.retain(|id, _| led(hosted, *id).is_some_and(super::is_tiered));
+    }
+}
+
+/// Returns the partition if this broker leads it.
+pub(super) fn led(hosted: &HostedTopics, id: TopicIdPartition) -> Option<&Arc<Partition>> {
+    hosted.by_id(id.topic_id)?.partition(id.partition).filter(|partition| partition.leadership().is_here)
+}
+
+impl Tier {
+    pub(super) fn count(&self, partition: &Partition, figure: Figure, amount: u64) {
+        self.state.counters.lock().counted.add(partition.topic(), figure, amount);
+    }
+}
+
+impl TierState {
+    /// Returns the counters, and the gauges of the partitions that are led here.
+    pub(crate) fn figures(&self, hosted: &HostedTopics) -> Figures {
+        let mut figures = self.counters.lock().counted.clone();
+        let mut add = |partition: &Partition, (segments, bytes), backlog: Backlog| {
+            figures.add(partition.topic(), segments, backlog.segments);
+            figures.add(partition.topic(), bytes, backlog.bytes);
+        };
+        for (id, lag) in &self.counters.lock().copy_lags {
+            if let Some(partition) = led(hosted, *id) {
+                add(partition, (Figure::CopyLagSegments, Figure::CopyLagBytes), *lag);
+            }
+        }
+        for (id, remote) in self.replay.lock().catalog.logs() {
+            let Some(partition) = led(hosted, id) else { continue };
+            let sum = |states: &[SegmentState]| {
+                remote
+                    .segments()
+                    .filter(|(_, state)| states.contains(state))
+                    .map(|(it, _)| it.bytes())
+                    .collect()
+            };
+            add(partition, (Figure::Segments, Figure::SizeBytes), sum(&[SegmentState::Copied]));
+            let doomed = sum(&[SegmentState::Abandoned, SegmentState::Expired]);
+            add(partition, (Figure::DeleteLagSegments, Figure::DeleteLagBytes), doomed);
+        }
+        figures
+    }
+
+    pub(crate) fn cached_bytes(&self) -> u64 {
+        self.cache.bytes()
+    }
+
+    pub(crate) fn pending_reads(&self) -> usize {
+        self.fetches.lock().pending()
+    }
+}

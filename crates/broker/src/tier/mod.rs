@@ -1,0 +1,267 @@
+//! The driver of tiered storage (KIP-405). The decisions are those of [`klamm_replica::tier`].
+//!
+//! Every `remote.log.manager.task.interval.ms` a round reads `__remote_log_metadata` to its end and gives
+//! each tiered replica a task that carries plans out until there is nothing to do. A partition holds no state
+//! for any of this.
+
+mod cache;
+mod cleanup;
+pub(crate) mod counters;
+mod fetches;
+mod metadata_topic;
+mod new_followers;
+mod reads;
+mod replica_task;
+mod throttles;
+
+use std::collections::BTreeSet;
+use std::future::Future;
+use std::sync::Arc;
+use std::time::Duration;
+
+use klamm_config::RemoteConfig;
+use klamm_log::remote::{RemoteStore, SegmentObjects, StoreError, partition_folder, segment_folder};
+use klamm_log::{EpochStart, StorageError};
+use klamm_metadata::TopicIdPartition;
+use klamm_protocol::{ErrorCode, Request};
+use klamm_replica::tier::{Epochs, METADATA_TOPIC, RemoteSegment};
+use parking_lot::Mutex;
+use tokio::sync::{Notify, Semaphore};
+
+pub(crate) use fetches::RemoteWish;
+
+use crate::broker::Broker;
+use crate::environment::{ExecutorStopped, Place};
+use crate::limits::{TIER_DISK_JOBS_MAX, TIER_PEER_WAIT_MS_MAX, TIER_RETRY_MS, TIER_UNCLAIMED_MS_MAX};
+use crate::peers::PeerError;
+use crate::replicas::partition::Partition;
+use cache::Cache;
+use counters::Counters;
+use throttles::{Quota, Slots};
+
+/// A broker's part in tiered storage.
+pub(crate) struct TierState {
+    store: Arc<dyn RemoteStore>,
+    config: arc_swap::ArcSwap<RemoteConfig>,
+    replay: Mutex<metadata_topic::Replay>,
+    cache: Cache,
+    fetches: Mutex<fetches::Fetches>,
+    counters: Mutex<Counters>,
+    running: Mutex<BTreeSet<Job>>,
+    round_due: Notify,
+    disk_jobs: Semaphore,
+    copies: Slots,
+    uploads: Slots,
+    removals: Slots,
+    reads: Slots,
+    copy_quota: Quota,
+    fetch_quota: Quota,
+}
+
+/// Work of which only one instance runs at a time.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Job {
+    Replica(TopicIdPartition),
+    NewFollower(TopicIdPartition),
+    DeletedTopics,
+    Sweep,
+}
+
+/// Why work on the tier stopped. It is tried again.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum TierError {
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+    #[error(transparent)]
+    Peer(#[from] PeerError),
+    #[error("{METADATA_TOPIC} is not available: {0}")]
+    Metadata(ErrorCode),
+    #[error("the leader answers {0}")]
+    Leader(ErrorCode),
+    #[error("{METADATA_TOPIC} lists no segment with offset {0}")]
+    NoSegment(i64),
+    #[error("the replica changed meanwhile")]
+    Outdated,
+}
+
+impl From<ExecutorStopped> for TierError {
+    fn from(_: ExecutorStopped) -> Self {
+        Self::Outdated
+    }
+}
+
+impl TierState {
+    pub(crate) fn new(store: Arc<dyn RemoteStore>, config: RemoteConfig) -> Self {
+        let state = Self {
+            cache: Cache::new(store.clone(), config.cache_bytes as u64),
+            store,
+            replay: Mutex::default(),
+            fetches: Mutex::default(),
+            counters: Mutex::default(),
+            running: Mutex::default(),
+            round_due: Notify::new(),
+            disk_jobs: Semaphore::new(TIER_DISK_JOBS_MAX),
+            copies: Slots::new(),
+            uploads: Slots::new(),
+            removals: Slots::new(),
+            reads: Slots::new(),
+            copy_quota: Quota::new(config.copy_quota_window_seconds, config.copy_quota_windows),
+            fetch_quota: Quota::new(config.fetch_quota_window_seconds, config.fetch_quota_windows),
+            config: arc_swap::ArcSwap::from_pointee(config.clone()),
+        };
+        state.configure(config);
+        state
+    }
+
+    /// Follows the settings that can change while the broker runs.
+    pub(crate) fn configure(&self, config: RemoteConfig) {
+        self.copies.resize(config.copiers);
+        self.uploads.resize(config.copiers);
+        self.removals.resize(config.removers);
+        self.reads.resize(config.readers);
+        self.copy_quota.set_bound(config.copy_bytes_per_second_max);
+        self.fetch_quota.set_bound(config.fetch_bytes_per_second_max);
+        self.config.store(Arc::new(config));
+    }
+
+    pub(crate) fn config(&self) -> Arc<RemoteConfig> {
+        self.config.load_full()
+    }
+}
+
+/// A broker that has tiered storage.
+#[derive(Clone)]
+pub(crate) struct Tier {
+    broker: Arc<Broker>,
+    state: Arc<TierState>,
+}
+
+/// Starts the rounds, or says which topics lack them.
+pub(crate) fn start(broker: &Arc<Broker>) {
+    let Some(tier) = Tier::of(broker) else {
+        for topic in broker.hosted().topics().filter(|topic| topic.partitions().take(1).any(is_tiered)) {
+            tracing::error!(
+                "topic {} is tiered: its remote records cannot be read and its retention does not apply \
+                 until remote.log.storage.system.enable=true is set",
+                topic.name()
+            );
+        }
+        return;
+    };
+    tier.spawn(Job::Sweep, Tier::sweep_for_ever);
+    broker.environment().spawn(Place::Control, move || async move {
+        loop {
+            let interval = Duration::from_millis(tier.config().task_interval_ms as u64);
+            let pause = interval.min(Duration::from_millis(TIER_RETRY_MS));
+            tier.round().await;
+            tokio::time::sleep(pause).await;
+            let _ = tokio::time::timeout(interval - pause, tier.state.round_due.notified()).await;
+        }
+    });
+}
+
+impl Tier {
+    /// `None` without `remote.log.storage.system.enable`.
+    pub(crate) fn of(broker: &Arc<Broker>) -> Option<Self> {
+        Some(Self { state: broker.tier.clone()?, broker: broker.clone() })
+    }
+
+    pub(crate) fn config(&self) -> Arc<RemoteConfig> {
+        self.state.config()
+    }
+
+    async fn round(&self) {
+        let hosted = self.broker.hosted.load_full();
+        let tiered = hosted.topics().filter(|topic| topic.partitions().take(1).any(is_tiered));
+        let mut due: Vec<_> = tiered.flat_map(|topic| topic.partitions().cloned()).collect();
+        if !due.is_empty() && !self.create_metadata_topic().await {
+            return;
+        }
+        if let Err(error) = self.catch_up_all().await {
+            tracing::debug!("tiered storage waits for {METADATA_TOPIC}: {error}");
+            self.state.round_due.notify_one();
+        }
+        for (id, remote) in self.state.replay.lock().catalog.logs() {
+            let here = hosted.by_id(id.topic_id).and_then(|topic| topic.partition(id.partition));
+            due.extend(here.filter(|it| !is_tiered(it) && remote.segments().next().is_some()).cloned());
+        }
+        for partition in due {
+            self.spawn(Job::Replica(id_of(&partition)), move |tier| replica_task::run(tier, partition));
+        }
+        self.spawn(Job::DeletedTopics, Self::remove_deleted_topics);
+        self.state.fetches.lock().drop_unclaimed(TIER_UNCLAIMED_MS_MAX);
+        self.state.counters.lock().forget_all_but(&hosted);
+    }
+
+    /// Runs a job on the control thread, unless it is running.
+    fn spawn<F: Future<Output = ()> + 'static>(
+        &self,
+        job: Job,
+        work: impl FnOnce(Self) -> F + Send + 'static,
+    ) {
+        if self.state.running.lock().insert(job) {
+            let tier = self.clone();
+            self.broker.environment().spawn(Place::Control, move || async move {
+                work(tier.clone()).await;
+                tier.state.running.lock().remove(&job);
+            });
+        }
+    }
+
+    /// Runs work on a helper thread. Only a few run at a time, so that flushes find threads.
+    async fn on_disk<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, TierError> {
+        let _turn = self.state.disk_jobs.acquire().await;
+        Ok(self.broker.environment().blocking(work).await?)
+    }
+
+    async fn ask<R: Request>(&self, broker_id: i32, request: &R) -> Result<R::Response<'static>, TierError> {
+        let address = self.broker.peer_address(broker_id);
+        let (host, port) = address.ok_or(TierError::Leader(ErrorCode::BROKER_NOT_AVAILABLE))?;
+        Ok(self.broker.peers().call(&host, port, request, self.patience()).await?)
+    }
+
+    fn patience(&self) -> Duration {
+        self.broker.request_timeout().min(Duration::from_millis(TIER_PEER_WAIT_MS_MAX))
+    }
+
+    fn now_ms(&self) -> i64 {
+        self.broker.environment().clock.now_ms()
+    }
+
+    fn objects(&self, partition: &Partition, segment: &RemoteSegment) -> SegmentObjects {
+        segment_objects(self.broker.cluster_id(), partition.topic(), id_of(partition), segment)
+    }
+}
+
+/// Returns where in the remote store the files of a segment are.
+pub fn segment_objects(
+    cluster_id: &str,
+    topic: &str,
+    id: TopicIdPartition,
+    segment: &RemoteSegment,
+) -> SegmentObjects {
+    let partition = partition_folder(cluster_id, topic, id.partition, id.topic_id);
+    SegmentObjects {
+        folder: segment_folder(&partition, &segment.offsets, segment.id),
+        offsets: segment.offsets.clone(),
+        object_bytes: segment.stamp.object_bytes.into(),
+        sizes: segment.stamp.sizes,
+    }
+}
+
+fn is_tiered(partition: &Arc<Partition>) -> bool {
+    partition.config().remote_storage_enable
+}
+
+fn id_of(partition: &Partition) -> TopicIdPartition {
+    TopicIdPartition { topic_id: partition.topic_id(), partition: partition.index() }
+}
+
+fn epochs_of(epochs: &[EpochStart]) -> Epochs {
+    epochs.iter().map(|entry| (entry.epoch, entry.start_offset)).collect()
+}

@@ -1,0 +1,155 @@
+//! Finds batches, aborted transactions and timestamps in the remote part of a log.
+//!
+//! An offset that no segment holds is an error. A reader is never moved past it silently.
+
+use std::ops::Range;
+
+use klamm_log::remote::{Block, RemoteBatches, RemoteFile, SegmentReader};
+use klamm_log::{AbortedTransaction, RecordPosition};
+use klamm_replica::tier::{Lineage, RemoteLog, Span};
+
+use super::{Tier, TierError, epochs_of, id_of};
+use crate::limits::TIER_READ_AHEAD_BLOCKS;
+use crate::replicas::partition::Partition;
+
+impl Tier {
+    /// Returns the first batches within `offsets`, and the blocks that a reader needs next. If the store has no
+    /// such batch, returns the offset up to which it has none: compaction may have left gaps.
+    pub(super) async fn batches(
+        &self,
+        partition: &Partition,
+        mut offsets: Range<i64>,
+        bytes_max: u64,
+    ) -> Result<Result<(RemoteBatches, Vec<Block>), i64>, TierError> {
+        while let Some(span) =
+            self.next_span(partition, offsets.start, |span| span.offsets.start < offsets.end).await?
+        {
+            let (objects, end) = (self.objects(partition, &span.segment), span.offsets.end.min(offsets.end));
+            let mut reader = SegmentReader::new(&objects, &self.state.cache);
+            if let Some(batches) = reader.batches(offsets.start..end, bytes_max).await? {
+                let next = self.look(partition, |remote, lineage| remote.spans(end, lineage).next());
+                let next =
+                    next.filter(|next| next.segment.offsets.start == end && partition.log().is_remote(end));
+                let next = next.map(|next| self.objects(partition, &next.segment));
+                let ahead = objects.blocks(RemoteFile::Log, batches.end_position);
+                let ahead = ahead.chain(next.iter().flat_map(|next| next.blocks(RemoteFile::Log, 0)));
+                return Ok(Ok((
+                    batches,
+                    ahead.take(TIER_READ_AHEAD_BLOCKS).map(|(_, block)| block).collect(),
+                )));
+            }
+            offsets.start = end;
+        }
+        Ok(Err(offsets.start))
+    }
+
+    /// Returns the aborted transactions with records within `offsets`. Their markers may be in any later segment
+    /// of either tier. The local ones are read first: a segment that is evicted meanwhile is then read twice.
+    pub(super) async fn aborted(
+        &self,
+        partition: &Partition,
+        offsets: Range<i64>,
+    ) -> Result<Vec<AbortedTransaction>, TierError> {
+        let (log, Range { mut start, end }) = (partition.log().clone(), offsets);
+        let mut found = self.on_disk(move || log.aborted_transactions(start, end)).await??;
+        while let Some(span) = self.next_span(partition, start, |span| span.segment.has_aborts()).await? {
+            start = span.offsets.end;
+            let objects = self.objects(partition, &span.segment);
+            let mut reader = SegmentReader::new(&objects, &self.state.cache);
+            if reader.collect_aborted(span.offsets, end, &mut found).await?.is_break() {
+                break;
+            }
+        }
+        found.sort_by_key(|aborted| aborted.last_offset);
+        found.dedup_by_key(|aborted| aborted.last_offset);
+        Ok(found)
+    }
+
+    /// Returns the first record of both tiers whose timestamp is at least `timestamp`.
+    pub(crate) async fn offset_for_timestamp(
+        &self,
+        partition: &Partition,
+        timestamp: i64,
+    ) -> Result<Option<RecordPosition>, TierError> {
+        let log = partition.log().clone();
+        let local = self.on_disk(move || log.offset_for_timestamp(timestamp)).await??;
+        let mut offset = partition.log_start_offset();
+        while let Some(span) =
+            self.next_span(partition, offset, |span| span.segment.max_timestamp >= timestamp).await?
+        {
+            let _slot = self.state.reads.take().await;
+            let objects = self.objects(partition, &span.segment);
+            let found = SegmentReader::new(&objects, &self.state.cache)
+                .find_timestamp(timestamp, span.offsets.start)
+                .await?;
+            offset = span.offsets.end;
+            if found.is_some_and(|found| found.offset < offset) {
+                return Ok(found);
+            }
+        }
+        Ok(local)
+    }
+
+    /// Returns the first record with the largest timestamp of both tiers.
+    pub(crate) async fn max_timestamp_record(
+        &self,
+        partition: &Partition,
+    ) -> Result<Option<RecordPosition>, TierError> {
+        let log = partition.log().clone();
+        let local = self.on_disk(move || log.max_timestamp_record()).await??;
+        let start = partition.log_start_offset();
+        self.next_span(partition, start, |_| false).await?;
+        let largest = self.look(partition, |remote, lineage| {
+            remote.spans(start, lineage).map(|it| it.segment.max_timestamp).max()
+        });
+        match largest.filter(|largest| local.is_none_or(|local| local.timestamp <= *largest)) {
+            Some(largest) => Ok(self.offset_for_timestamp(partition, largest).await?.or(local)),
+            None => Ok(local),
+        }
+    }
+
+    /// Returns the first offset that is not in the store.
+    pub(crate) async fn copied_to(&self, partition: &Partition) -> Result<i64, TierError> {
+        if !self.state.replay.lock().is_current(id_of(partition)) {
+            self.catch_up(id_of(partition)).await?;
+        }
+        let start = partition.log().local_log_start_offset();
+        Ok(self.look(partition, |remote, lineage| remote.copied_to(start, lineage)))
+    }
+
+    /// Returns the first wanted span from `offset` on; `None` if there is none before the local log.
+    async fn next_span(
+        &self,
+        partition: &Partition,
+        offset: i64,
+        is_wanted: impl Fn(&Span) -> bool,
+    ) -> Result<Option<Span>, TierError> {
+        let find = || {
+            let (local_start, mut reached) = (partition.log().local_log_start_offset(), offset);
+            let found = self.look(partition, |remote, lineage| {
+                let spans = remote.spans(offset, lineage).take_while(|span| span.offsets.start < local_start);
+                spans.inspect(|span| reached = span.offsets.end).find(&is_wanted)
+            });
+            if found.is_some() || reached >= local_start {
+                Ok(found)
+            } else {
+                Err(TierError::NoSegment(reached))
+            }
+        };
+        if let Ok(found) = find() {
+            return Ok(found);
+        }
+        let caught_up = self.catch_up(id_of(partition)).await;
+        find().map_err(|missing| {
+            // After a restart the log start may be stale. The next plan corrects it.
+            self.state.round_due.notify_one();
+            caught_up.err().unwrap_or(missing)
+        })
+    }
+
+    fn look<T>(&self, partition: &Partition, look: impl FnOnce(&RemoteLog, Lineage<'_>) -> T) -> T {
+        let log = partition.log();
+        let (end_offset, epochs) = (log.log_end_offset(), epochs_of(&log.epochs()));
+        look(self.state.replay.lock().catalog.log(id_of(partition)), Lineage { epochs: &epochs, end_offset })
+    }
+}

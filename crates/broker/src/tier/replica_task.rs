@@ -1,0 +1,231 @@
+//! Carries out the plans for one replica: evicts local segments, and as the leader copies and removes.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use klamm_config::TopicConfig;
+use klamm_log::remote::{RemoteFile, SegmentObjects};
+use klamm_log::{ClosedSegment, EpochStart, LocalSegments, Log, SegmentSummary, StorageError};
+use klamm_protocol::Uuid;
+use klamm_replica::tier::{
+    Limit, LocalLog, LocalSegment, Plan, Policy, RemoteSegment, Stamp, Transition, plan,
+};
+
+use super::counters::Figure;
+use super::{Tier, TierError, epochs_of, id_of};
+use crate::limits::TIER_REQUESTS_PER_REPLICA_MAX;
+use crate::replicas::partition::{Leadership, Partition};
+use crate::server::storage::random_uuid;
+
+/// Works until there is nothing to do or something fails. The next round starts anew.
+pub(super) async fn run(tier: Tier, partition: Arc<Partition>) {
+    match work(&tier, &partition).await {
+        Ok(()) | Err(TierError::Outdated) => {}
+        // The file of a segment that retention took meanwhile.
+        Err(TierError::Storage(error)) if error.source.kind() == std::io::ErrorKind::NotFound => {
+            tracing::info!("{}: tiered storage tries again: {error}", partition.name());
+        }
+        Err(TierError::Storage(error)) => tier.broker.note_storage_error(&error),
+        Err(error) => tracing::warn!("{}: tiered storage tries again: {error}", partition.name()),
+    }
+}
+
+async fn work(tier: &Tier, partition: &Partition) -> Result<(), TierError> {
+    let mut previous = Plan::default();
+    loop {
+        let (step, plan) = Step::decide(tier, partition).await?;
+        tier.state.counters.lock().copy_lags.insert(id_of(partition), plan.copy_lag);
+        if let Some(offset) = plan.unreadable_below {
+            tracing::error!(
+                "{}: a plug-in of Apache Kafka tiered the records below offset {offset}, so they cannot be read \
+                 and retention is suspended; delete those records to go on",
+                partition.name()
+            );
+        }
+        if plan.is_idle() || plan == previous {
+            return Ok(());
+        }
+        step.carry_out(&plan).await?;
+        previous = plan;
+    }
+}
+
+/// The replica as it was when a plan was made.
+struct Step<'a> {
+    tier: &'a Tier,
+    partition: &'a Partition,
+    leadership: Leadership,
+    policy: Policy,
+    log: Arc<Log>,
+    seen: Arc<LocalSegments>,
+    local: LocalLog,
+}
+
+impl<'a> Step<'a> {
+    async fn decide(tier: &'a Tier, partition: &'a Partition) -> Result<(Self, Plan), TierError> {
+        let (leadership, policy, metadata_offset) = {
+            // Partitions follow an image before it is published. The offset must be that of the leadership.
+            let _following = tier.broker.following.lock().await;
+            (partition.leadership(), policy(&partition.config()), tier.broker.image().provenance.last_offset)
+        };
+        let (log, now_ms) = (Arc::clone(&partition.log()), tier.now_ms());
+        let looked_at = log.clone();
+        let seen = Arc::new(tier.on_disk(move || looked_at.local_segments(now_ms)).await??);
+        let local = LocalLog {
+            log_start_offset: seen.log_start_offset,
+            high_watermark: log.high_watermark(),
+            last_stable_offset: log.last_stable_offset(),
+            epochs: epochs_of(&seen.epochs),
+            segments: seen.segments.iter().cloned().map(local_segment).collect(),
+            leads_at: leadership.is_here.then_some(metadata_offset),
+        };
+        let step = Self { tier, partition, leadership, policy, log, seen, local };
+        step.check_unchanged()?;
+        let (replay, id) = (tier.state.replay.lock(), id_of(partition));
+        let plan = replay.is_current(id).then(|| plan(replay.catalog.log(id), &step.local, &policy, now_ms));
+        Ok((step, plan.ok_or(TierError::Outdated)?))
+    }
+
+    fn check_unchanged(&self) -> Result<(), TierError> {
+        let (now, then) = (self.partition.leadership(), self.leadership);
+        let is_same = (now.is_here, now.leader_epoch) == (then.is_here, then.leader_epoch)
+            && now.leader_epoch >= 0
+            && policy(&self.partition.config()) == self.policy
+            && !*self.tier.broker.stopping.borrow();
+        is_same.then_some(()).ok_or(TierError::Outdated)
+    }
+
+    async fn carry_out(&self, plan: &Plan) -> Result<(), TierError> {
+        let name = self.partition.name();
+        if !plan.earlier_epochs.is_empty() {
+            let epochs =
+                plan.earlier_epochs.iter().map(|&(epoch, start_offset)| EpochStart { epoch, start_offset });
+            self.log.restore_epochs(&self.seen, &epochs.collect::<Vec<_>>());
+            tracing::info!("{name}: restored leader epochs from tiered storage");
+        }
+        if let Some(offset) = plan.log_start_offset {
+            self.partition.delete_records(offset).map_err(|_| TierError::Outdated)?;
+            tracing::info!("{name}: the tiered log begins at {offset} now");
+        }
+        if plan.roll {
+            self.on_log(Log::roll_for_tier).await?;
+        }
+        if let Some(offset) = plan.evict_below {
+            let evicted = self.on_log(move |log, seen, now_ms| log.evict(seen, offset, now_ms)).await?;
+            tracing::debug!("{name}: {} segments below {offset} left the local disk", evicted.count);
+        }
+        self.check_unchanged()?;
+        self.write(&plan.changes).await?;
+        // A store that refuses removals must not stop copies: the local disk would fill.
+        match (self.remove(&plan.remove).await, &plan.copy) {
+            (removed, None) => removed,
+            (_, Some(segment)) => self.copy(segment).await.inspect_err(|error| {
+                self.count(Figure::CopyErrors, u64::from(!matches!(error, TierError::Outdated)));
+            }),
+        }
+    }
+
+    async fn on_log<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Log, &LocalSegments, i64) -> Result<T, StorageError> + Send + 'static,
+    ) -> Result<T, TierError> {
+        let (log, seen, now_ms) = (self.log.clone(), self.seen.clone(), self.tier.now_ms());
+        Ok(self.tier.on_disk(move || work(&log, &seen, now_ms)).await??)
+    }
+
+    async fn write(&self, changes: &[(Uuid, Transition)]) -> Result<(), TierError> {
+        let author = self.tier.author(self.partition.topic(), id_of(self.partition));
+        let records: Vec<_> = changes.iter().map(|(id, change)| author.change(*id, *change)).collect();
+        self.tier.write(author.partition, &records).await
+    }
+
+    async fn remove(&self, segments: &[Arc<RemoteSegment>]) -> Result<(), TierError> {
+        let (state, mut removed, mut result) = (&self.tier.state, Vec::new(), Ok(()));
+        for segment in segments {
+            let _slot = state.removals.take().await;
+            self.count(Figure::DeleteRequests, 1);
+            result = state.store.remove_folder(&self.tier.objects(self.partition, segment).folder).await;
+            if result.is_err() {
+                self.count(Figure::DeleteErrors, 1);
+                break;
+            }
+            removed.push((segment.id, Transition::Removed));
+        }
+        self.write(&removed).await?;
+        Ok(result?)
+    }
+
+    async fn copy(&self, local: &LocalSegment) -> Result<(), TierError> {
+        let tier = self.tier;
+        let _slot = tier.state.copies.take().await;
+        self.check_unchanged()?;
+        let (log, seen, offsets) = (self.log.clone(), self.seen.clone(), local.offsets.clone());
+        let closed = tier.on_disk(move || log.closed_segment(&seen, offsets)).await??;
+        let closed = Arc::new(closed.ok_or(TierError::Outdated)?);
+        let segment = RemoteSegment {
+            id: random_uuid(tier.broker.environment()),
+            offsets: local.offsets.clone(),
+            max_timestamp: local.max_timestamp,
+            epochs: self.local.lineage().within(&local.offsets),
+            stamp: Stamp {
+                metadata_offset: self.local.leads_at.unwrap_or_default(),
+                log_start_offset: self.local.log_start_offset,
+                object_bytes: 1 << tier.config().object_bytes.ilog2(),
+                sizes: closed.sizes,
+            },
+        };
+        self.count(Figure::CopyRequests, 1);
+        let author = tier.author(self.partition.topic(), id_of(self.partition));
+        tier.write(author.partition, &[author.announce(&segment)]).await?;
+        let objects = tier.objects(self.partition, &segment);
+        let uploads = stream::iter(objects.parts()).map(|part| self.upload(closed.clone(), &objects, part));
+        uploads.buffer_unordered(TIER_REQUESTS_PER_REPLICA_MAX).try_collect::<()>().await?;
+        self.write(&[(segment.id, Transition::Finish)]).await?;
+        self.count(Figure::CopyBytes, segment.bytes());
+        tracing::debug!("{}: copied a segment to {}", self.partition.name(), objects.folder);
+        Ok(())
+    }
+
+    async fn upload(
+        &self,
+        closed: Arc<ClosedSegment>,
+        objects: &SegmentObjects,
+        (file, range): (RemoteFile, Range<u64>),
+    ) -> Result<(), TierError> {
+        let (state, key) = (&self.tier.state, objects.key(file, range.start));
+        let _slot = state.uploads.take().await;
+        let clock = &*self.tier.broker.environment().clock;
+        self.count(Figure::CopyThrottleMs, state.copy_quota.spend(range.end - range.start, clock).await);
+        self.check_unchanged()?;
+        let content = self.tier.on_disk(move || closed.read(file, range)).await??;
+        Ok(state.store.put(&key, content.ok_or(TierError::Outdated)?).await?)
+    }
+
+    fn count(&self, figure: Figure, amount: u64) {
+        self.tier.count(self.partition, figure, amount);
+    }
+}
+
+fn local_segment(
+    SegmentSummary { offsets, bytes, max_timestamp, written_ms }: SegmentSummary,
+) -> LocalSegment {
+    LocalSegment { offsets, bytes, max_timestamp, written_ms }
+}
+
+fn policy(topic: &TopicConfig) -> Policy {
+    let retention = Limit { ms: topic.retention_ms, bytes: topic.retention_bytes };
+    let local =
+        Limit { ms: topic.effective_local_retention_ms(), bytes: topic.effective_local_retention_bytes() };
+    let or_local = |lag, local| if lag < 0 { local } else { lag };
+    let lag = Limit {
+        ms: or_local(topic.remote_copy_lag_ms, local.ms),
+        bytes: or_local(topic.remote_copy_lag_bytes, local.bytes),
+    };
+    Policy {
+        is_tiered: topic.remote_storage_enable,
+        retention: if topic.cleanup_policy.delete { retention } else { Limit::NONE },
+        local_retention: local,
+        copy_lag: if topic.remote_log_copy_disable { Limit::NONE } else { lag },
+    }
+}

@@ -1,0 +1,286 @@
+//! The local end of a tiered log: closed segments are read for copying and then evicted, and a new replica
+//! starts behind the records that are in the store.
+//!
+//! The log start and the leader epochs of a tiered log cover its remote records too.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+
+use super::recover::ProducerLoader;
+use super::snapshots::Snapshots;
+use super::{DeletedSegments, Log, NO_GAP, State};
+use crate::epochs::EpochStart;
+use crate::error::StorageError;
+use crate::producers::{ProducerState, ProducerStates, read_snapshot, snapshot};
+use crate::remote::RemoteFile;
+use crate::segment::{Appender, Segment};
+use crate::{checkpoint, disk};
+
+/// A local segment as retention sees it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SegmentSummary {
+    /// From its base offset to the next segment's, or to the log end.
+    pub offsets: Range<i64>,
+    /// Bytes of its batches.
+    pub bytes: u64,
+    /// Its largest timestamp; without one, the last change of its file.
+    pub max_timestamp: i64,
+    /// The same, but the last change of its file if the timestamp lies in the future.
+    pub written_ms: i64,
+}
+
+/// A log's segments and epochs at one moment. Decisions made from them lapse when the log is truncated.
+#[derive(Clone, Debug)]
+pub struct LocalSegments {
+    /// The segments; the last is the active one.
+    pub segments: Vec<SegmentSummary>,
+    /// The leader epochs.
+    pub epochs: Vec<EpochStart>,
+    /// The log start.
+    pub log_start_offset: i64,
+    cuts: u64,
+}
+
+/// The state that a replica needs to go on at an offset without the records before it.
+#[derive(Clone, Debug)]
+pub struct TierStart {
+    /// The first local offset.
+    pub offset: i64,
+    /// The first offset in the store.
+    pub log_start_offset: i64,
+    /// The leader epochs below `offset`.
+    pub epochs: Vec<EpochStart>,
+    /// The producers at `offset`.
+    pub producers: Vec<ProducerState>,
+}
+
+impl TierStart {
+    /// Reads the two files of the remote segment that ends at `offsets.end`. The error describes damage.
+    pub fn parse(offsets: Range<i64>, epochs: &[u8], producers: &[u8]) -> Result<Self, String> {
+        Ok(Self {
+            offset: offsets.end,
+            log_start_offset: offsets.start,
+            epochs: checkpoint::parse(&String::from_utf8_lossy(epochs))?,
+            producers: read_snapshot(producers)?,
+        })
+    }
+}
+
+/// A closed segment that is being copied.
+#[derive(Debug)]
+pub struct ClosedSegment {
+    /// The sizes of its files, in the order of [`RemoteFile::ALL`].
+    pub sizes: [u32; 6],
+    log: Arc<Log>,
+    cuts: u64,
+    segment: Arc<Segment>,
+    producers: Bytes,
+    epochs: Bytes,
+}
+
+impl ClosedSegment {
+    /// Reads a part of a file; `None` if the segment was deleted or truncated meanwhile. Waits for the disk.
+    pub fn read(&self, file: RemoteFile, range: Range<u64>) -> Result<Option<Bytes>, StorageError> {
+        let within = range.start as usize..range.end as usize;
+        let read = match file {
+            RemoteFile::Snapshot => Ok(self.producers.slice(within)),
+            RemoteFile::LeaderEpochs => Ok(self.epochs.slice(within)),
+            _ => {
+                let (file, mut bytes) = (self.segment.files()[file as usize], vec![0; within.len()]);
+                file.handle().and_then(|open| {
+                    disk::read_exact_at(&*open, &mut bytes, range.start)
+                        .map_err(|e| file.error("read", e))?;
+                    Ok(bytes.into())
+                })
+            }
+        };
+        let is_there = self.log.is_uncut(&self.log.lock(), self.cuts)
+            && self.log.segments.load().iter().any(|it| it.id() == self.segment.id());
+        is_there.then_some(read).transpose()
+    }
+}
+
+impl Log {
+    /// Returns the first offset that can be read from the local disk.
+    pub fn local_log_start_offset(&self) -> i64 {
+        self.log_start_offset().max(self.segments.load()[0].base_offset())
+    }
+
+    /// Whether `offset` is in the log but no longer on the local disk.
+    pub fn is_remote(&self, offset: i64) -> bool {
+        offset < self.segments.load()[0].base_offset() && offset >= self.log_start_offset()
+    }
+
+    /// Gives up the remote records of a log that is not tiered any more. Before the replica's first epoch its
+    /// settings may come from old metadata, and do not count.
+    pub(super) fn leave_tier_if_disabled(&self, state: &mut State) {
+        if state.leader_epoch >= 0 && !self.config.load().is_tiered {
+            self.advance_log_start_locked(state, self.local_log_start_offset());
+        }
+    }
+
+    fn is_uncut(&self, state: &State, cuts: u64) -> bool {
+        !state.is_closed && !self.is_failed() && self.cuts.load(Ordering::Acquire) == cuts
+    }
+
+    /// Describes the local segments. Waits for the disk.
+    pub fn local_segments(&self, now_ms: i64) -> Result<LocalSegments, StorageError> {
+        let (segments, end_offset, mut local) = self.while_unchanged(|| {
+            let (log_start_offset, cuts) = (self.log_start_offset(), self.cuts.load(Ordering::Acquire));
+            let local = LocalSegments { segments: Vec::new(), epochs: self.epochs(), log_start_offset, cuts };
+            (self.segments.load_full(), self.log_end_offset(), local)
+        });
+        let ends = segments.iter().skip(1).map(|next| next.base_offset()).chain([end_offset]);
+        for (segment, end) in segments.iter().zip(ends) {
+            let (bytes, timestamp) = (segment.size(), segment.max_timestamp()?.timestamp);
+            let written_ms = if bytes == 0 || (0..=now_ms).contains(&timestamp) {
+                timestamp
+            } else {
+                let path = segment.file().path();
+                self.home.on("look at", &path, |disk| disk.metadata(&path))?.modified_ms
+            };
+            let max_timestamp = if timestamp < 0 { written_ms } else { timestamp };
+            let offsets = segment.base_offset()..end;
+            local.segments.push(SegmentSummary { offsets, bytes, max_timestamp, written_ms });
+        }
+        Ok(local)
+    }
+
+    /// Prepares the copy of the closed segment with these offsets; `None` if it is gone. The segment is
+    /// flushed first, so that the store never has records that a loss of power takes from the log.
+    pub fn closed_segment(
+        self: &Arc<Self>,
+        seen: &LocalSegments,
+        offsets: Range<i64>,
+    ) -> Result<Option<ClosedSegment>, StorageError> {
+        let found = self.segments.load().iter().find(|it| it.base_offset() == offsets.start).cloned();
+        let Some(segment) = found.filter(|_| self.is_uncut(&self.lock(), seen.cuts)) else { return Ok(None) };
+        self.flush(offsets.end)?;
+        let producers = Bytes::from(snapshot::write(&self.producers_at(offsets.end)?));
+        let below = seen.epochs.partition_point(|entry| entry.start_offset < offsets.end);
+        let epochs = Bytes::from(checkpoint::text(&seen.epochs[..below]));
+        let mut sizes = [segment.size() as u32, 0, 0, 0, producers.len() as u32, epochs.len() as u32];
+        for (size, index) in sizes.iter_mut().zip(segment.files()).skip(1) {
+            *size = index.size()? as u32;
+        }
+        Ok(Some(ClosedSegment { sizes, log: self.clone(), cuts: seen.cuts, segment, producers, epochs }))
+    }
+
+    /// Returns the producers at a segment's base offset, without taking the log's lock.
+    fn producers_at(&self, offset: i64) -> Result<ProducerStates, StorageError> {
+        let loader = ProducerLoader {
+            home: &self.home,
+            segments: &self.segments.load(),
+            log_start_offset: self.log_start_offset(),
+            expired_before_ms: i64::MIN,
+        };
+        let mut snapshots = Snapshots::new(self.segment_base_offsets().into_iter().collect());
+        loader.load(&mut snapshots, offset, &mut Vec::new())
+    }
+
+    /// Returns the state at the first local segment, for a copy in another log directory.
+    pub(crate) fn local_start(&self) -> Result<TierStart, StorageError> {
+        let offset = self.segments.load()[0].base_offset();
+        let producers = self.producers_at(offset)?.iter().cloned().collect();
+        Ok(TierStart { offset, log_start_offset: self.log_start_offset(), epochs: self.epochs(), producers })
+    }
+
+    /// Puts back the epochs of remote records that a damaged checkpoint lost.
+    pub fn restore_epochs(&self, seen: &LocalSegments, earlier: &[EpochStart]) {
+        let state = self.lock();
+        if self.is_uncut(&state, seen.cuts) {
+            let mut epochs = self.epochs.write();
+            let known = std::mem::take(&mut *epochs);
+            earlier.iter().chain(known.entries()).for_each(|it| epochs.assign(it.epoch, it.start_offset));
+            epochs.truncate_from_start(self.log_start_offset());
+        }
+    }
+
+    /// Closes the active segment, so that it can be copied, unless the log has rolled since it was seen.
+    pub fn roll_for_tier(&self, seen: &LocalSegments, now_ms: i64) -> Result<(), StorageError> {
+        let mut state = self.lock();
+        let is_same = seen.segments.last().is_some_and(|it| it.offsets.start == self.active().base_offset());
+        if !is_same || !self.is_uncut(&state, seen.cuts) {
+            return Ok(());
+        }
+        self.roll(&mut state, self.log_end_offset(), now_ms).map_err(|e| self.failed(e))
+    }
+
+    /// Deletes the closed segments below `offset` from the local disk. The log start stays.
+    pub fn evict(
+        &self,
+        seen: &LocalSegments,
+        offset: i64,
+        now_ms: i64,
+    ) -> Result<DeletedSegments, StorageError> {
+        {
+            // Epochs and producer state cannot be rebuilt from the batches afterwards.
+            let _exclusion = self.flush.exclude();
+            self.sync_range(self.recovery_point().min(offset), offset).map_err(|e| self.failed(e))?;
+        }
+        let mut evicted = DeletedSegments { log_start_offset: self.log_start_offset(), ..Default::default() };
+        loop {
+            let mut state = self.lock();
+            let next = self.segments.load().get(1).map_or(i64::MAX, |next| next.base_offset());
+            if next > offset || !self.is_uncut(&state, seen.cuts) || !self.config.load().is_tiered {
+                return Ok(evicted);
+            }
+            evicted.bytes += self.delete_first(&mut state, 1, now_ms).map_err(|e| self.failed(e))?.bytes;
+            evicted.count += 1;
+            if self.gap.load(Ordering::Acquire) < next {
+                self.gap.store(NO_GAP, Ordering::Release);
+            }
+            drop(state);
+            // A segment that came back after a loss of power without its successor would hide a hole.
+            self.home.sync_names().map_err(|e| self.failed(e))?;
+        }
+    }
+
+    /// Removes all local records and goes on at `start`.
+    pub fn start_from_tier(&self, start: &TierStart, now_ms: i64) -> Result<(), StorageError> {
+        let exclusion = self.flush.exclude();
+        let mut state = self.lock();
+        if state.is_closed {
+            return Ok(());
+        }
+        exclusion.set_recovery_point(start.offset);
+        self.cuts.fetch_add(1, Ordering::AcqRel);
+        self.gap.store(NO_GAP, Ordering::Release);
+        state.is_changed = true;
+        self.replace_with(&mut state, start, now_ms).map_err(|e| self.failed(e))
+    }
+
+    /// The new segment's name becomes durable last. After a crash before that, the log is empty at its old
+    /// start, and never at the new offset without its producers.
+    fn replace_with(&self, state: &mut State, start: &TierStart, now_ms: i64) -> Result<(), StorageError> {
+        let log_start_offset = start.log_start_offset.min(start.offset);
+        self.segments.load().iter().rev().try_for_each(|segment| segment.remove_files())?;
+        state.snapshots.retain(&self.home, |_| false)?;
+        self.home.sync_names()?;
+        self.home.sync_topic_id()?;
+        state.producers = ProducerStates::from_snapshot(start.offset, start.producers.clone(), i64::MIN);
+        state.snapshots.set_last_offset(-1);
+        state.snapshots.take(&self.home, &state.producers)?;
+        super::snapshots::sync(&self.home, start.offset)?;
+        {
+            let mut epochs = self.epochs.write();
+            epochs.clear();
+            start.epochs.iter().for_each(|entry| epochs.assign(entry.epoch, entry.start_offset));
+            epochs.truncate_from_start(log_start_offset);
+            epochs.truncate_from_end(start.offset);
+        }
+        self.save_epochs(true)?;
+        self.home.sync_names()?;
+        let segment = Segment::empty(&self.home, start.offset);
+        segment.file().handle_or_create()?;
+        self.segments.store(Arc::new(vec![Arc::new(segment)]));
+        self.end_offset.store(start.offset, Ordering::Release);
+        self.log_start_offset.store(log_start_offset, Ordering::Release);
+        state.appender = Appender::new(now_ms);
+        self.set_high_watermark_locked(state, start.offset);
+        self.home.sync_names()
+    }
+}

@@ -1,0 +1,174 @@
+//! Clients of the three cloud stores. The environment and the machine's identity are used only on request.
+
+use std::fmt::Display;
+use std::path::Path;
+use std::str::FromStr;
+use std::time::Duration;
+
+use klamm_config::RemoteConfig;
+use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::azure::{AzureConfigKey, MicrosoftAzure, MicrosoftAzureBuilder};
+use object_store::client::{HttpClient, HttpConnector};
+use object_store::gcp::{GoogleCloudStorage, GoogleCloudStorageBuilder};
+use object_store::{ClientOptions, RetryConfig};
+
+use crate::{OpenError, required};
+
+/// Repetitions of a failed request. The broker tries again later on its own.
+const RETRIES_MAX: usize = 3;
+
+pub(crate) fn s3(config: &RemoteConfig) -> Result<AmazonS3, OpenError> {
+    use AmazonS3ConfigKey::{AccessKeyId, Region, S3Endpoint, SecretAccessKey};
+    let mut builder = if config.credentials_from_environment {
+        AmazonS3Builder::from_env()
+    } else {
+        AmazonS3Builder::new()
+    };
+    let settings = [
+        (AccessKeyId, config.access_key_id.as_deref()),
+        (SecretAccessKey, config.secret_access_key.as_deref()),
+        (Region, config.region.as_deref()),
+        (S3Endpoint, endpoint(config)?),
+    ];
+    for (key, value) in options(config, settings)? {
+        builder = builder.with_config(key, value);
+    }
+    check_credentials(config, builder.get_config_value(&SecretAccessKey).is_some())?;
+    let builder = builder.with_bucket_name(bucket(config)?).with_retry(retry(config));
+    builder.with_http_connector(Client::new(config)?).build().map_err(|error| failed("S3", error))
+}
+
+pub(crate) fn azure(config: &RemoteConfig) -> Result<MicrosoftAzure, OpenError> {
+    use AzureConfigKey::{AccessKey, AccountName, AuthorityId, ClientId, ClientSecret, Endpoint, SasKey};
+    let mut builder = if config.credentials_from_environment {
+        MicrosoftAzureBuilder::from_env()
+    } else {
+        MicrosoftAzureBuilder::new()
+    };
+    let settings = [
+        (AccountName, config.access_key_id.as_deref()),
+        (AccessKey, config.secret_access_key.as_deref()),
+        (Endpoint, endpoint(config)?),
+    ];
+    for (key, value) in options(config, settings)? {
+        builder = builder.with_config(key, value);
+    }
+    let has = |key| builder.get_config_value(&key).is_some();
+    check_credentials(
+        config,
+        has(AccessKey) || has(SasKey) || has(ClientId) && has(ClientSecret) && has(AuthorityId),
+    )?;
+    let builder = builder.with_container_name(bucket(config)?).with_retry(retry(config));
+    builder.with_http_connector(Client::new(config)?).build().map_err(|error| failed("Azure", error))
+}
+
+pub(crate) fn gcs(config: &RemoteConfig) -> Result<GoogleCloudStorage, OpenError> {
+    check_credentials(config, config.credentials_file.is_some())?;
+    let mut builder = match &config.credentials_file {
+        Some(path) => GoogleCloudStorageBuilder::new().with_service_account_key(read(path)?),
+        None => GoogleCloudStorageBuilder::from_env(),
+    };
+    if let Some(endpoint) = endpoint(config)? {
+        builder = builder.with_base_url(endpoint);
+    }
+    let builder = builder.with_bucket_name(bucket(config)?).with_retry(retry(config));
+    builder.with_http_connector(Client::new(config)?).build().map_err(|error| failed("GCS", error))
+}
+
+pub(crate) fn bucket(config: &RemoteConfig) -> Result<&str, OpenError> {
+    let name = required(&config.bucket, "klamm.remote.bucket")?;
+    match name.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c)) {
+        true => Ok(name),
+        false => {
+            Err(failed("klamm.remote.bucket", "give only the name; a path goes into klamm.remote.prefix"))
+        }
+    }
+}
+
+fn endpoint(config: &RemoteConfig) -> Result<Option<&str>, OpenError> {
+    let Some(text) = &config.endpoint else { return Ok(None) };
+    let is_plain = |url: reqwest::Url| matches!(url.scheme(), "http" | "https") && url.password().is_none();
+    match reqwest::Url::parse(text).is_ok_and(is_plain) && text.chars().all(|c| c.is_ascii_graphic()) {
+        true => Ok(Some(text.trim_end_matches('/'))),
+        false => Err(failed("klamm.remote.endpoint", "give an http:// or https:// URL without a password")),
+    }
+}
+
+/// Without credentials the client would ask the cloud's metadata service.
+fn check_credentials(config: &RemoteConfig, are_given: bool) -> Result<(), OpenError> {
+    if are_given || config.credentials_from_environment {
+        return Ok(());
+    }
+    let advice = "set klamm.remote.credentials.file, klamm.remote.credentials.from.environment=true, or (not for gcs) \
+                  klamm.remote.access.key.id and klamm.remote.secret.access.key";
+    Err(failed("no credentials", advice))
+}
+
+/// Returns the options in the credentials file, then those among the settings. Of a file with several
+/// `[profiles]`, `default` counts. Errors never quote the file.
+fn options<'c, K: FromStr>(
+    config: &RemoteConfig,
+    settings: impl IntoIterator<Item = (K, Option<&'c str>)>,
+) -> Result<Vec<(K, String)>, OpenError> {
+    let (mut options, mut counts) = (Vec::new(), true);
+    if let Some(path) = &config.credentials_file {
+        for (number, line) in (1..).zip(read(path)?.lines().map(str::trim)) {
+            if line.starts_with('[') {
+                counts = line == "[default]";
+            } else if counts && !line.is_empty() && !line.starts_with(['#', ';']) {
+                let option = line.split_once('=').and_then(|(name, value)| {
+                    Some((
+                        name.trim().to_lowercase().parse().ok()?,
+                        value.trim().trim_matches('"').to_owned(),
+                    ))
+                });
+                let unknown =
+                    || failed(path, format!("line {number} is not name=value with a name of this store"));
+                options.push(option.ok_or_else(unknown)?);
+            }
+        }
+    }
+    options.extend(settings.into_iter().filter_map(|(key, value)| Some((key, value?.to_owned()))));
+    Ok(options)
+}
+
+fn read(path: &str) -> Result<String, OpenError> {
+    klamm_config::text::read_file(Path::new(path)).map_err(|error| failed(path, error))
+}
+
+fn failed(subject: &str, reason: impl Display) -> OpenError {
+    OpenError(format!("{subject}: {reason}"))
+}
+
+fn timeout(config: &RemoteConfig) -> Duration {
+    Duration::from_millis(config.request_timeout_ms as u64)
+}
+
+fn retry(config: &RemoteConfig) -> RetryConfig {
+    RetryConfig { max_retries: RETRIES_MAX, retry_timeout: timeout(config), ..RetryConfig::default() }
+}
+
+/// An HTTP client with Klamm's TLS provider and trusted authorities.
+#[derive(Debug)]
+struct Client(reqwest::Client);
+
+impl Client {
+    fn new(config: &RemoteConfig) -> Result<Self, OpenError> {
+        let mut builder = klamm_net::http::client_builder().timeout(timeout(config));
+        if let Some(path) = &config.ca_file {
+            let authorities =
+                reqwest::Certificate::from_pem_bundle(read(path)?.as_bytes()).unwrap_or_default();
+            if authorities.is_empty() {
+                return Err(failed(path, "the file has no certificate in PEM format"));
+            }
+            builder = builder.tls_certs_merge(authorities);
+        }
+        builder.build().map(Self).map_err(|error| failed("cannot make an HTTP client", error))
+    }
+}
+
+impl HttpConnector for Client {
+    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(HttpClient::new(self.0.clone()))
+    }
+}
