@@ -67,6 +67,11 @@ impl ConsumerRecord {
         self.as_record().headers
     }
 
+    /// Returns the value of the last header of this name; `None` if there is none, or its value is null.
+    pub fn header(&self, name: &str) -> Option<&[u8]> {
+        Headers::last(&self.headers(), name)?.value
+    }
+
     /// Returns the epoch of the leader that wrote the record; `None` in formats before v2.
     pub fn leader_epoch(&self) -> Option<i32> {
         Some(self.batch.header.partition_leader_epoch).filter(|epoch| *epoch >= 0)
