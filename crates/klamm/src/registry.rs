@@ -24,8 +24,9 @@ Examples:
   # inside the broker instead
   klamm start --set klamm.registry.listener=127.0.0.1:8081
 
-The registry has no login: everyone who reaches its port can change schemas.";
+Without authentication.method=BASIC, everyone who reaches the port can change schemas.";
 
+const DEFAULT_URL: &str = "http://127.0.0.1:8081";
 const BOOTSTRAP_SERVERS: &str = "kafkastore.bootstrap.servers";
 /// Between attempts of a broker's registry to open its topic.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
@@ -72,9 +73,13 @@ impl Registry {
     }
 }
 
-fn read(path: &Path, config: &mut Config) -> Result<(), Failure> {
+fn read_properties(path: &Path) -> Result<Vec<properties::Property>, Failure> {
     let reading = || format!("cannot read {}", path.display());
-    for property in properties::parse(&std::fs::read(path).context(reading)?).context(reading)? {
+    properties::parse(&std::fs::read(path).context(reading)?).context(reading)
+}
+
+fn read(path: &Path, config: &mut Config) -> Result<(), Failure> {
+    for property in read_properties(path)? {
         let place = format!("{}, line {}", path.display(), property.line);
         match config.set(&property.key, &property.value) {
             Err(unknown @ ConfigError::Unknown(_)) => note(&format!("{place}: {unknown}; it is ignored")),
@@ -152,7 +157,7 @@ impl Running {
 }
 
 async fn serve(mut server: Server, stop: impl Future) -> Result<(), Failure> {
-    note(&format!("the schema registry serves http://{}", server.address()));
+    note(&format!("the schema registry serves {}", server.urls()));
     let result = tokio::select! {
         error = server.failed() => Err(failure(error)),
         _ = stop => Ok(()),
@@ -167,19 +172,27 @@ fn failure(error: impl ToString) -> Failure {
 
 #[derive(Args, Debug)]
 pub(crate) struct RegistryAddress {
-    /// The schema registry; several nodes are separated by commas
-    #[arg(
-        long,
-        value_name = "URL",
-        env = "KLAMM_REGISTRY",
-        hide_env_values = true,
-        default_value = "http://127.0.0.1:8081"
-    )]
-    registry: String,
+    /// The schema registry; several nodes are separated by commas [default: http://127.0.0.1:8081]
+    #[arg(long, value_name = "URL", env = "KLAMM_REGISTRY", hide_env_values = true)]
+    #[allow(rustdoc::bare_urls, reason = "a help text")]
+    registry: Option<String>,
+
+    /// A file with schema.registry.url, basic.auth.user.info and schema.registry.ssl.*
+    #[arg(long, value_name = "FILE")]
+    registry_config: Option<PathBuf>,
 }
 
 impl RegistryAddress {
     pub(crate) fn client(&self) -> Result<Client, Failure> {
-        Client::new(&self.registry).map_err(|error| Failure::usage(format!("--registry: {error}")))
+        const URL: &str = "schema.registry.url";
+        let url = self.registry.as_deref();
+        let Some(path) = &self.registry_config else {
+            return Client::new(url.unwrap_or(DEFAULT_URL))
+                .map_err(|error| Failure::usage(format!("--registry: {error}")));
+        };
+        let file = read_properties(path)?;
+        let file = file.iter().map(|property| (property.key.as_str(), property.value.as_str()));
+        let all = [(URL, DEFAULT_URL)].into_iter().chain(file).chain(url.map(|url| (URL, url)));
+        Client::from_properties(all).context(|| path.display().to_string())
     }
 }

@@ -1,5 +1,7 @@
 //! A client of the REST API, for Klamm's registry and for Confluent's.
 
+mod settings;
+
 use std::collections::HashSet;
 use std::time::Duration;
 
@@ -72,11 +74,14 @@ impl Client {
     /// Takes one URL, or several with commas, which are tried in order. A URL may hold `user:password@` and
     /// `/contexts/NAME`.
     pub fn new(urls: &str) -> Result<Self, Error> {
+        Self::with_http(urls, klamm_net::http::client_builder())
+    }
+
+    fn with_http(urls: &str, http: reqwest::ClientBuilder) -> Result<Self, Error> {
         let node =
             |url: &str| Url::parse(url.trim()).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
         let nodes = urls.split(',').map(node).collect::<Option<_>>().ok_or(Error::Address)?;
-        let http =
-            klamm_net::http::client_builder().connect_timeout(CONNECT_TIMEOUT).timeout(REQUEST_TIMEOUT);
+        let http = http.connect_timeout(CONNECT_TIMEOUT).timeout(REQUEST_TIMEOUT);
         Ok(Self { http: http.build().map_err(|error| Error::Unreachable(causes(&error)))?, nodes })
     }
 

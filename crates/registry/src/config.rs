@@ -1,17 +1,29 @@
 //! The settings of a registry node, under the names of Confluent's `schema-registry.properties`.
 
+use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
 use klamm_client::AdminConfig;
 use klamm_config::endpoint::HostPort;
+use klamm_net::SecuritySettings;
 
 use crate::api::LEVELS;
+
+/// Confluent's registry learns this file's name from the JVM's JAAS file.
+pub(crate) const USERS_FILE: &str = "klamm.authentication.file";
+const CLIENT_AUTH: &str = "ssl.client.auth";
+const SCHEMES: [&str; 2] = ["http", "https"];
 
 /// The settings of a registry node.
 #[derive(Clone)]
 pub struct Config {
-    pub(crate) listener: HostPort,
+    /// Schemes and addresses; never empty.
+    pub(crate) listeners: Vec<(&'static str, HostPort)>,
+    pub(crate) inter_instance_scheme: &'static str,
+    /// For HTTPS listeners, and for forwarding to those of other nodes.
+    pub(crate) tls: SecuritySettings,
+    pub(crate) login: LoginConfig,
     pub(crate) host_name: Option<String>,
     pub(crate) topic: String,
     pub(crate) replication_factor: Option<i16>,
@@ -24,6 +36,16 @@ pub struct Config {
     pub(crate) validates_new_schemas: bool,
     /// Settings of the Kafka clients; the last of a name counts.
     client: Vec<(String, String)>,
+}
+
+/// The `authentication.*` settings.
+#[derive(Clone, Default)]
+pub(crate) struct LoginConfig {
+    pub(crate) is_required: bool,
+    pub(crate) realm: String,
+    pub(crate) roles: Vec<String>,
+    pub(crate) open_paths: Vec<String>,
+    pub(crate) users_file: Option<PathBuf>,
 }
 
 /// Why a setting is not taken.
@@ -50,7 +72,10 @@ impl Default for Config {
             ("default.api.timeout.ms", "15000"),
         ];
         Self {
-            listener: HostPort { host: "127.0.0.1".to_owned(), port: 8081 },
+            listeners: vec![("http", HostPort { host: "127.0.0.1".to_owned(), port: 8081 })],
+            inter_instance_scheme: "http",
+            tls: SecuritySettings::default(),
+            login: LoginConfig { roles: vec!["*".to_owned()], ..LoginConfig::default() },
             host_name: None,
             topic: "_schemas".to_owned(),
             replication_factor: None,
@@ -73,7 +98,7 @@ impl Config {
         let value = value.trim();
         let flag = || parsed(&value.to_lowercase(), "true or false").map_err(invalid);
         match name {
-            "listeners" => self.listener = listener(value).map_err(invalid)?,
+            "listeners" => self.listeners = listeners(value).map_err(invalid)?,
             "host.name" => self.host_name = Some(value.to_owned()),
             "kafkastore.topic" => self.topic = value.to_owned(),
             "kafkastore.topic.replication.factor" => {
@@ -88,19 +113,34 @@ impl Config {
                 self.session_timeout = Duration::from_millis(parsed(value, "a number").map_err(invalid)?)
             }
             "schema.compatibility.level" | "avro.compatibility.level" => {
-                self.compatibility = level(value).map_err(invalid)?
+                self.compatibility = one_of(value, &LEVELS).map_err(invalid)?.to_owned()
             }
             "kafkastore.bootstrap.servers" => {
                 let servers =
                     value.split(',').map(|server| server.split_once("://").map_or(server, |(_, rest)| rest));
                 self.client.push(("bootstrap.servers".to_owned(), servers.collect::<Vec<_>>().join(",")));
             }
-            // Ignoring it would open a registry that its operator believes to be closed.
-            "authentication.method" if !value.eq_ignore_ascii_case("NONE") => {
-                return Err(invalid(
-                    "the registry has no authentication; put a proxy in front of it".to_owned(),
-                ));
+            "inter.instance.protocol" | "schema.registry.inter.instance.protocol" => {
+                self.inter_instance_scheme = one_of(value, &SCHEMES).map_err(invalid)?
             }
+            "authentication.method" => {
+                self.login.is_required = one_of(value, &["NONE", "BASIC"]).map_err(invalid)? == "BASIC"
+            }
+            "authentication.realm" => self.login.realm = value.to_owned(),
+            "authentication.roles" => self.login.roles = items(value).map(str::to_owned).collect(),
+            "authentication.skip.paths" => self.login.open_paths = items(value).map(str::to_owned).collect(),
+            USERS_FILE => self.login.users_file = Some(value.into()),
+            "ssl.client.authentication" => {
+                let choice = one_of(value, &["NONE", "REQUESTED", "REQUIRED"]).map_err(invalid)?;
+                self.tls.set(CLIENT_AUTH, &choice.to_lowercase());
+            }
+            // The older setting, which the one above overrides.
+            CLIENT_AUTH => {
+                if flag()? && self.tls.get(CLIENT_AUTH).is_none() {
+                    self.tls.set(CLIENT_AUTH, "required");
+                }
+            }
+            _ if is_tls_setting(name) => self.tls.set(name, value),
             _ => match name.strip_prefix("kafkastore.").filter(|name| AdminConfig::names().contains(name)) {
                 Some(name) => self.client.push((name.to_owned(), value.to_owned())),
                 None => return Err(ConfigError::Unknown(name.to_owned())),
@@ -118,17 +158,23 @@ fn parsed<T: FromStr>(value: &str, wanted: &str) -> Result<T, String> {
     value.parse().map_err(|_| format!("{value} is not {wanted}"))
 }
 
-fn level(value: &str) -> Result<String, String> {
-    let level = LEVELS.into_iter().find(|level| level.eq_ignore_ascii_case(value));
-    level.map(str::to_owned).ok_or_else(|| format!("{value} is not one of {}", LEVELS.join(", ")))
+fn one_of(value: &str, choices: &[&'static str]) -> Result<&'static str, String> {
+    let choice = choices.iter().copied().find(|choice| choice.eq_ignore_ascii_case(value));
+    choice.ok_or_else(|| format!("{value} is not one of {}", choices.join(", ")))
 }
 
-fn listener(value: &str) -> Result<HostPort, String> {
-    let address = value.strip_prefix("http://").unwrap_or(value).trim_end_matches('/');
-    if address.contains(['/', ',']) {
-        return Err(format!(
-            "{value} is not one http:// address; for HTTPS put a proxy in front of the registry"
-        ));
-    }
-    parsed(address, "of the form host:port")
+pub(crate) fn items(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',').map(str::trim).filter(|item| !item.is_empty())
+}
+
+fn is_tls_setting(name: &str) -> bool {
+    name.starts_with("ssl.") && AdminConfig::names().contains(&name)
+}
+
+fn listeners(value: &str) -> Result<Vec<(&'static str, HostPort)>, String> {
+    let listener = |url: &str| {
+        let (scheme, address) = url.trim().split_once("://").unwrap_or(("http", url.trim()));
+        Ok((one_of(scheme, &SCHEMES)?, parsed(address.trim_end_matches('/'), "of the form host:port")?))
+    };
+    value.split(',').map(listener).collect()
 }

@@ -37,12 +37,12 @@ pub(super) struct Identity {
 }
 
 impl Identity {
-    pub(super) fn new(host: String, port: u16, is_eligible: bool) -> Self {
+    pub(super) fn new(scheme: &str, host: String, port: u16, is_eligible: bool) -> Self {
         Self {
             host,
             port,
             master_eligibility: is_eligible,
-            scheme: "http".to_owned(),
+            scheme: scheme.to_owned(),
             version: 1,
             leader: false,
         }

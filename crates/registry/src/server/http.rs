@@ -1,15 +1,17 @@
 //! Serves HTTP: turns each request into a [`Request`] for the node, and its [`Response`] back.
 
+use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use axum::body::Body;
 use axum::handler::HandlerWithoutStateExt;
-use axum::http::header::{ACCEPT, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
+use axum::http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, WWW_AUTHENTICATE, X_CONTENT_TYPE_OPTIONS};
 use axum::http::{HeaderValue, StatusCode};
-use tokio::net::TcpListener;
+use axum::serve::Listener;
 
 use super::ServerError;
+use super::login::Login;
 use super::node::Node;
 use crate::api::Refusal;
 use crate::limits::REQUEST_BYTES_MAX;
@@ -17,17 +19,29 @@ use crate::{Request, Response};
 
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Open connections outlive this task, so they hold the node weakly.
-pub(super) async fn serve(listener: TcpListener, node: Weak<Node>) -> ServerError {
-    let handler =
-        move |request| async move { encode(answer(node, request).await.unwrap_or_else(Response::from)) };
+/// The handler of all listeners. Open connections outlive the server, so they hold the node weakly.
+pub(super) struct Api {
+    pub(super) node: Weak<Node>,
+    pub(super) login: Option<Login>,
+}
+
+pub(super) async fn serve(listener: impl Listener<Addr = SocketAddr>, api: Arc<Api>) -> ServerError {
+    let handler = move |request| async move {
+        let mut response = encode(answer(&api, request).await.unwrap_or_else(Response::from));
+        if let Some(login) = api.login.as_ref().filter(|_| response.status() == StatusCode::UNAUTHORIZED) {
+            response.headers_mut().insert(WWW_AUTHENTICATE, login.challenge.clone());
+        }
+        response
+    };
     // It retries after errors of `accept`, and never returns.
     let _ = axum::serve(listener, handler.into_make_service()).await;
     ServerError::Stopped
 }
 
-async fn answer(node: Weak<Node>, request: axum::extract::Request) -> Result<Response, Refusal> {
+async fn answer(api: &Api, request: axum::extract::Request) -> Result<Response, Refusal> {
     let (head, body) = request.into_parts();
+    let authorization = head.headers.get(AUTHORIZATION);
+    api.login.iter().try_for_each(|login| login.check(head.uri.path(), authorization))?;
     let body = match tokio::time::timeout(BODY_TIMEOUT, axum::body::to_bytes(body, REQUEST_BYTES_MAX)).await {
         Ok(Ok(body)) => body.into(),
         Ok(Err(_)) => return Err(Refusal::http(StatusCode::PAYLOAD_TOO_LARGE)),
@@ -42,8 +56,8 @@ async fn answer(node: Weak<Node>, request: axum::extract::Request) -> Result<Res
         accept: header(ACCEPT),
         body,
     };
-    let node = node.upgrade().ok_or_else(|| Refusal::http(StatusCode::SERVICE_UNAVAILABLE))?;
-    node.answer(&Arc::new(request), head.headers.contains_key("X-Forward")).await
+    let node = api.node.upgrade().ok_or_else(|| Refusal::http(StatusCode::SERVICE_UNAVAILABLE))?;
+    node.answer(&Arc::new(request), head.headers.contains_key("X-Forward"), authorization).await
 }
 
 fn encode(response: Response) -> axum::response::Response {

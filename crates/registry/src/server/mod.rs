@@ -5,7 +5,9 @@
 
 mod election;
 mod http;
+mod login;
 mod node;
+mod socket;
 mod topic;
 
 use std::io;
@@ -13,19 +15,22 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use klamm_client::{AdminConfig, AdminError, ClassicMember};
-use klamm_net::{Network, TcpNetwork};
-use tokio::net::TcpListener;
+use klamm_net::SettingError;
+use klamm_net::tls::TlsConnector;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
-use self::election::{Election, Identity};
+use self::election::Election;
+use self::http::Api;
+use self::login::Login;
 use self::node::Node;
+use self::socket::Socket;
 use self::topic::Topic;
 use crate::Config;
 
 /// A running registry node. Dropping it ends it without leaving the group, as a crash would.
 pub struct Server {
-    address: SocketAddr,
+    listeners: Vec<(&'static str, SocketAddr)>,
     /// Each returns only if the node cannot go on, except the election after `stop`.
     tasks: JoinSet<ServerError>,
     stop: oneshot::Sender<()>,
@@ -37,6 +42,9 @@ pub enum ServerError {
     /// The listener cannot be opened.
     #[error("the schema registry cannot listen on {0}: {1}")]
     Listen(String, io::Error),
+    /// A setting of HTTPS or of the login cannot be used.
+    #[error(transparent)]
+    Security(#[from] SettingError),
     /// A setting of the Kafka clients is wrong.
     #[error("a kafkastore setting of the schema registry: {0}")]
     Client(#[from] klamm_client::ConfigError),
@@ -62,11 +70,9 @@ pub enum ServerError {
 impl Server {
     /// Starts a node on the current runtime, and returns when it has read the topic to its end.
     pub async fn start(config: Config) -> Result<Self, ServerError> {
-        let refused = |error| ServerError::Listen(config.listener.to_string(), error);
-        let listener = TcpListener::bind((config.listener.host.as_str(), config.listener.port))
-            .await
-            .map_err(refused)?;
-        let address = listener.local_addr().map_err(refused)?;
+        let login = Login::load(&config.login)?;
+        let sockets = Socket::bind_all(&config).await?;
+        let forwarding = forwarding_client(&config)?;
         let mut tasks = JoinSet::new();
         let topic = Topic::open(&config, &mut tasks).await?;
         tokio::select! {
@@ -74,29 +80,38 @@ impl Server {
             error = first_error(&mut tasks) => return Err(error),
             caught_up = topic.catch_up() => caught_up?,
         }
-        let node = Arc::new(Node::new(topic)?);
-        let machine = address.ip().is_unspecified().then(|| TcpNetwork.host_name()).flatten();
-        let host = config.host_name.clone().or(machine).unwrap_or(config.listener.host.clone());
+        let node = Arc::new(Node::new(topic, forwarding)?);
+        let advertised = sockets.iter().find(|socket| socket.scheme == config.inter_instance_scheme);
         let election = Election {
             member: ClassicMember::new(
                 AdminConfig::from_properties(config.client())?.client,
                 &config.group_id,
                 "sr",
             ),
-            identity: Identity::new(host, address.port(), config.is_eligible),
+            identity: advertised.unwrap_or(&sockets[0]).identity(&config),
             session_timeout: config.session_timeout,
             node: node.clone(),
         };
         let (stop, stopped) = oneshot::channel();
         tasks.spawn(election.run(stopped));
-        tasks.spawn(http::serve(listener, Arc::downgrade(&node)));
+        let listeners = sockets.iter().map(|socket| (socket.scheme, socket.address)).collect();
+        let api = Arc::new(Api { node: Arc::downgrade(&node), login });
+        for socket in sockets {
+            tasks.spawn(socket.serve(Arc::clone(&api)));
+        }
         tasks.spawn(node.keep_repairing());
-        Ok(Self { address, tasks, stop })
+        Ok(Self { listeners, tasks, stop })
     }
 
-    /// Returns the address that the node listens on.
+    /// Returns the address of the first listener.
     pub fn address(&self) -> SocketAddr {
-        self.address
+        self.listeners[0].1
+    }
+
+    /// Returns the URLs of all listeners, separated by commas.
+    pub fn urls(&self) -> String {
+        Vec::from_iter(self.listeners.iter().map(|(scheme, address)| format!("{scheme}://{address}")))
+            .join(",")
     }
 
     /// Waits until the node cannot go on.
@@ -111,6 +126,13 @@ impl Server {
         }
         self.tasks.shutdown().await;
     }
+}
+
+fn forwarding_client(config: &Config) -> Result<reqwest::ClientBuilder, SettingError> {
+    if config.listeners.iter().all(|(scheme, _)| *scheme == "http") {
+        return Ok(klamm_net::http::client_builder());
+    }
+    Ok(klamm_net::http::client_builder_with(&TlsConnector::new(&config.tls)?))
 }
 
 async fn first_error(tasks: &mut JoinSet<ServerError>) -> ServerError {

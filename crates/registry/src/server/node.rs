@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use reqwest::header::{AUTHORIZATION, HeaderValue};
 use serde_json::Value;
 use tokio::sync::{Mutex, Semaphore, watch};
 use tokio::time::{Instant, timeout};
@@ -45,8 +46,8 @@ pub(super) struct Node {
 }
 
 impl Node {
-    pub(super) fn new(topic: Topic) -> reqwest::Result<Self> {
-        let http = klamm_net::http::client_builder().no_proxy().redirect(reqwest::redirect::Policy::none());
+    pub(super) fn new(topic: Topic, http: reqwest::ClientBuilder) -> reqwest::Result<Self> {
+        let http = http.no_proxy().redirect(reqwest::redirect::Policy::none());
         Ok(Self {
             topic,
             leader: watch::Sender::new(Leader::Unknown("the first election has not ended".to_owned())),
@@ -70,6 +71,7 @@ impl Node {
         &self,
         request: &Arc<Request>,
         is_forwarded: bool,
+        authorization: Option<&HeaderValue>,
     ) -> Result<Response, Refusal> {
         let response = self.evaluate(self.topic.snapshot().registry, request).await?;
         if !request.is_change() {
@@ -93,12 +95,14 @@ impl Node {
                 );
                 timeout(WRITE_TIMEOUT, self.change(request)).await.unwrap_or(Err(late))
             }
-            Leader::Other { url } if !is_forwarded => self.forward(&url, request).await.map_err(|cause| {
-                Refusal::new(
-                    50003,
-                    format!("Error while forwarding the request to the leader {url}: {cause}"),
-                )
-            }),
+            Leader::Other { url } if !is_forwarded => {
+                self.forward(&url, request, authorization).await.map_err(|cause| {
+                    Refusal::new(
+                        50003,
+                        format!("Error while forwarding the request to the leader {url}: {cause}"),
+                    )
+                })
+            }
             Leader::Other { .. } => Err(no_leader("it has just changed; try again")),
             Leader::Unknown(reason) => Err(no_leader(&reason)),
         }
@@ -162,7 +166,13 @@ impl Node {
         }
     }
 
-    async fn forward(&self, leader: &str, request: &Request) -> Result<Response, String> {
+    /// The leader checks the caller's login again.
+    async fn forward(
+        &self,
+        leader: &str,
+        request: &Request,
+        authorization: Option<&HeaderValue>,
+    ) -> Result<Response, String> {
         let method = request.method.parse().map_err(|_| "the method is unknown")?;
         // A URL would lose the dot, the name of the default context, as a step of a relative path.
         let target = request.target.replacen("/contexts/./", "/contexts/:.:/", 1);
@@ -174,7 +184,9 @@ impl Node {
         let forwarded = self.http.request(method, url).header("X-Forward", "true").body(request.body.clone());
         let forwarded =
             forwarded.header("Content-Type", request.content_type.as_deref().unwrap_or(MEDIA_TYPE));
-        let answer = forwarded.send().await.map_err(|error| causes(&error))?;
+        let login = authorization.map(|value| (AUTHORIZATION, value.clone()));
+        let answer =
+            forwarded.headers(login.into_iter().collect()).send().await.map_err(|error| causes(&error))?;
         let (status, body) = (answer.status().as_u16(), read_body(answer).await?);
         let json: Value = serde_json::from_str(&body).unwrap_or_default();
         if let (Some(code), Some(message)) = (json["error_code"].as_u64(), json["message"].as_str()) {

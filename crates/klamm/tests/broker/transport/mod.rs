@@ -3,6 +3,7 @@
 mod hostile;
 mod nodes;
 mod oauth;
+mod registry;
 mod sasl;
 mod site;
 mod tls;
