@@ -20,6 +20,7 @@ const PROOF: &[&str] = &["peers", "sim", "chaos", "conformance", "bench"];
 
 /// What each program may use besides the vocabulary.
 const PROGRAMS: &[(&str, &[&str])] = &[
+    ("examples", &["client", "streams", "registry", "embedded"]),
     ("login", &["net", "security"]),
     ("client", &["net", "security", "login"]),
     ("broker", &["quorum", "controller", "replica", "coordinator", "security", "log", "net", "login"]),

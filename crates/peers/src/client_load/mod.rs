@@ -13,7 +13,11 @@ use crate::{fetch_step, folder, jars};
 
 /// Returns the command of the Java program.
 pub fn java() -> Result<Command, String> {
-    jars::program("ClientLoad", include_str!("ClientLoad.java"), &["-Xms512m", "-Xmx512m", "-XX:-UseDynamicNumberOfCompilerThreads"])
+    jars::program(
+        "ClientLoad",
+        include_str!("ClientLoad.java"),
+        &["-Xms512m", "-Xmx512m", "-XX:-UseDynamicNumberOfCompilerThreads"],
+    )
 }
 
 /// Compiles the C program against the system's librdkafka, and returns its command.
