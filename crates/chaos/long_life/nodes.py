@@ -54,6 +54,7 @@ class Nodes:
         self.bootstrap = ",".join(f"127.0.0.1:{base_port + node}" for node in IDS)
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
         voters = ",".join(f"{node}@127.0.0.1:{base_port + 10 + node}" for node in IDS)
+        (folder / "tier").mkdir()
         cluster_id = self.command("random-uuid")
         for node in IDS:
             port = base_port + node
