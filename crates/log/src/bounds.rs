@@ -13,7 +13,17 @@ pub const RECOVERY_READ_BYTES: u64 = 1 << 20;
 pub const INDEX_ENTRIES_PENDING_MAX: usize = 32;
 
 /// Bytes of a checkpoint file or another small text file. A larger one is refused as damaged.
-pub const CHECKPOINT_BYTES_MAX: u64 = 64 << 20;
+pub const CHECKPOINT_BYTES_MAX: u64 = 256 << 20;
+
+/// From this many logs on, a directory saves work on each: a clean stop writes their summaries, new folders
+/// are synced together, and unchanged high watermarks are not written again.
+pub const MANY_LOGS: usize = 256;
+
+/// Producers in a log's summary. A log with more is opened from its files.
+pub(crate) const SUMMARY_PRODUCERS_MAX: usize = 256;
+
+/// Bytes of a directory's summaries. Larger ones are neither written nor read.
+pub(crate) const SUMMARIES_BYTES_MAX: u64 = 1 << 30;
 
 /// Bytes of a producer snapshot. A larger one is refused as damaged and the state rebuilt from the log.
 pub const SNAPSHOT_BYTES_MAX: u64 = 1 << 30;

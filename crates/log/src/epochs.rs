@@ -46,7 +46,8 @@ impl CheckpointLine for EpochStart {
 #[derive(Debug, Default)]
 pub(crate) struct LeaderEpochs {
     entries: Vec<EpochStart>,
-    unsaved: bool,
+    /// The offset from which on the checkpoint may differ; `None` if it is up to date.
+    unsaved_from: Option<i64>,
 }
 
 impl LeaderEpochs {
@@ -59,14 +60,28 @@ impl LeaderEpochs {
         if !entries.windows(2).all(ascending) {
             return Err(StorageError::damaged("read", path, "epochs do not ascend"));
         }
-        Ok(Some(Self { entries, unsaved: false }))
+        Ok(Some(Self { entries, unsaved_from: None }))
+    }
+
+    /// Epochs whose checkpoint is right for all offsets below `end_offset`.
+    pub(crate) fn saved_below(end_offset: i64, entries: Vec<EpochStart>) -> Self {
+        Self { entries, unsaved_from: Some(end_offset) }
+    }
+
+    /// Whether the checkpoint is right for all offsets below `end_offset`.
+    pub(crate) fn is_saved_below(&self, end_offset: i64) -> bool {
+        self.unsaved_from.is_none_or(|offset| offset >= end_offset)
+    }
+
+    fn note_change(&mut self, offset: i64) {
+        self.unsaved_from = Some(self.unsaved_from.map_or(offset, |known| known.min(offset)));
     }
 
     /// Writes the checkpoint if it is behind.
     pub(crate) fn save(&mut self, disk: &dyn Disk, path: &Path, sync: bool) -> Result<(), StorageError> {
-        if self.unsaved {
+        if self.unsaved_from.is_some() {
             checkpoint::write(disk, path, &self.entries, sync)?;
-            self.unsaved = false;
+            self.unsaved_from = None;
         }
         Ok(())
     }
@@ -91,11 +106,13 @@ impl LeaderEpochs {
         {
             return;
         }
-        while self.latest().is_some_and(|last| last.epoch >= epoch || last.start_offset >= start_offset) {
-            self.entries.pop();
+        while let Some(last) =
+            self.entries.pop_if(|last| last.epoch >= epoch || last.start_offset >= start_offset)
+        {
+            self.note_change(last.start_offset);
         }
         self.entries.push(EpochStart { epoch, start_offset });
-        self.unsaved = true;
+        self.note_change(start_offset);
     }
 
     /// Forgets epochs that begin at `end_offset` or later; whether there were any.
@@ -103,7 +120,9 @@ impl LeaderEpochs {
         let kept = self.entries.partition_point(|entry| entry.start_offset < end_offset);
         let changed = kept < self.entries.len();
         self.entries.truncate(kept);
-        self.unsaved |= changed;
+        if changed {
+            self.note_change(end_offset);
+        }
         changed
     }
 
@@ -116,12 +135,14 @@ impl LeaderEpochs {
         }
         self.entries.drain(..containing);
         self.entries[0].start_offset = start_offset;
-        self.unsaved = true;
+        self.note_change(i64::MIN);
         true
     }
 
     pub(crate) fn clear(&mut self) {
-        self.unsaved |= !self.entries.is_empty();
+        if !self.entries.is_empty() {
+            self.note_change(i64::MIN);
+        }
         self.entries.clear();
     }
 

@@ -16,6 +16,7 @@ use crate::disk::{Access, Disk, File};
 use crate::error::{SYNC, StorageError};
 use crate::names::{CLEANED_SUFFIX, DELETED_SUFFIX, FileKind, SWAP_SUFFIX, file_name};
 use crate::open_files::OpenFiles;
+use crate::volume::{Ticket, Volume};
 
 /// A file that is kept open while this lives.
 #[derive(Clone, Debug)]
@@ -34,24 +35,26 @@ impl Deref for FileHandle {
 pub(crate) struct Home {
     disk: Arc<dyn Disk>,
     files: Arc<OpenFiles>,
+    volume: Arc<Volume>,
     path: ArcSwap<PathBuf>,
     /// Whether names in the folder changed since it was last synced.
     names_unsynced: AtomicBool,
     /// Whether the folder's own name is not known to be durable.
     folder_unsynced: AtomicBool,
-    /// Whether the topic's id in `partition.metadata` is not known to be durable.
-    topic_id_unsynced: AtomicBool,
+    /// Stands for the topic's id in `partition.metadata`, until that is known to be durable.
+    topic_id: Ticket,
 }
 
 impl Home {
     pub(crate) fn new(disk: Arc<dyn Disk>, files: Arc<OpenFiles>, path: PathBuf) -> Arc<Self> {
         Arc::new(Self {
+            volume: files.volume(&*disk, path.parent().unwrap_or(&path)),
             disk,
             files,
             path: ArcSwap::from_pointee(path),
             names_unsynced: AtomicBool::new(false),
             folder_unsynced: AtomicBool::new(false),
-            topic_id_unsynced: AtomicBool::new(false),
+            topic_id: Ticket::default(),
         })
     }
 
@@ -90,19 +93,20 @@ impl Home {
 
     /// Notes that the topic's id may be lost with the power, so that the next append syncs it.
     pub(crate) fn topic_id_changed(&self) {
-        self.topic_id_unsynced.store(true, Ordering::Release);
+        self.volume.issue(&self.topic_id);
+        self.volume.note_unsynced_topic_id();
     }
 
     /// Makes the topic's id durable; nothing to do mostly. Records must never be in a folder without it:
     /// nobody could tell whose they are once another topic has the name.
     pub(crate) fn sync_topic_id(&self) -> Result<(), StorageError> {
-        if !self.topic_id_unsynced.load(Ordering::Acquire) {
+        if self.volume.covers(&self.topic_id) {
             return Ok(());
         }
         let path = self.join(PARTITION_METADATA_FILE);
         match self.on(SYNC, &path, |disk| disk.open(&path, Access::Write)?.sync_data()) {
             Err(e) if !e.is_not_found() => return Err(e),
-            _ => self.topic_id_unsynced.store(false, Ordering::Release),
+            _ => self.topic_id.clear(),
         }
         Ok(())
     }
@@ -183,8 +187,12 @@ pub(crate) struct SegmentFile {
     is_unsynced: AtomicBool,
     /// Whether this process changed the content since it last synced it.
     is_written: AtomicBool,
+    /// Whether a flush has included the file since it was last retired with unsynced writes.
+    is_flushed_often: AtomicBool,
     /// The sync that failed. The system reports lost writes once, so that a later sync would seem to succeed.
-    lost: OnceLock<StorageError>,
+    lost: OnceLock<Box<StorageError>>,
+    /// Stands for writes that were not synced when the file was closed.
+    closed_unsynced: Ticket,
     open: ArcSwapOption<Box<dyn File>>,
 }
 
@@ -202,7 +210,9 @@ impl SegmentFile {
             used: AtomicBool::new(false),
             is_unsynced: AtomicBool::new(true),
             is_written: AtomicBool::new(false),
+            is_flushed_often: AtomicBool::new(false),
             lost: OnceLock::new(),
+            closed_unsynced: Ticket::default(),
             open: ArcSwapOption::const_empty(),
         })
     }
@@ -275,13 +285,19 @@ impl SegmentFile {
     pub(crate) fn note_change(&self) {
         self.is_written.store(true, Ordering::Release);
         self.is_unsynced.store(true, Ordering::Release);
+        // The file may have been retired while the writer held its handle.
+        if !self.is_open() && self.relies_on_volume() {
+            self.home.volume.issue(&self.closed_unsynced);
+        }
     }
 
     /// Makes the content durable, if the file exists and was changed.
     pub(crate) fn sync(self: &Arc<Self>) -> Result<(), StorageError> {
         if let Some(error) = self.lost.get() {
-            return Err(error.clone());
+            return Err(StorageError::clone(error));
         }
+        self.is_flushed_often.store(true, Ordering::Relaxed);
+        self.home.volume.cover(self.home.disk(), &self.closed_unsynced)?;
         if !self.is_unsynced.swap(false, Ordering::AcqRel) {
             return Ok(());
         }
@@ -289,7 +305,7 @@ impl SegmentFile {
         let result = match self.handle() {
             Ok(file) => file.sync_data().map_err(|e| {
                 let error = self.error(SYNC, e);
-                self.lost.get_or_init(|| error).clone()
+                StorageError::clone(self.lost.get_or_init(|| Box::new(error)))
             }),
             Err(e) if e.is_not_found() => Ok(()),
             Err(e) => Err(e),
@@ -297,15 +313,24 @@ impl SegmentFile {
         result.inspect_err(|_| self.note_change())
     }
 
-    /// Closes the file until it is needed again, after a sync if this process wrote to it; whether that was
-    /// so. Whoever syncs it next is told if that failed.
+    /// Closes the file until it is needed again, and returns whether it had unsynced writes. The
+    /// next sync fails if one of them is lost.
     pub(crate) fn retire(self: &Arc<Self>) -> bool {
         let is_written = self.is_written.load(Ordering::Acquire);
-        if is_written && let Err(error) = self.sync() {
+        if is_written && self.relies_on_volume() {
+            self.home.volume.issue(&self.closed_unsynced);
+        } else if is_written && let Err(error) = self.sync() {
             tracing::error!(%error, "cannot sync a log file before closing it; its last records may be lost");
         }
+        self.is_flushed_often.fetch_and(!is_written, Ordering::Relaxed);
         self.close();
         is_written
+    }
+
+    /// Whether the file may be closed unsynced. Files of the metadata log, or under `flush.messages`, are
+    /// synced first: their next flush comes soon and must not wait for the whole volume.
+    fn relies_on_volume(&self) -> bool {
+        self.home.volume.reports_errors() && !self.is_flushed_often.load(Ordering::Relaxed)
     }
 
     /// Renames the file. One that was never made is no error.
@@ -315,6 +340,9 @@ impl SegmentFile {
             return Ok(());
         }
         let to = self.path();
+        if stage == Stage::Deleted {
+            self.home.volume.note_deleted_files();
+        }
         self.home.name_changed();
         match self.home.on("rename", &from, |disk| disk.rename(&from, &to)) {
             Err(e) if e.is_not_found() => Ok(()),

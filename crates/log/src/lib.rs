@@ -29,6 +29,7 @@ pub mod remote;
 mod scan;
 mod segment;
 mod verify;
+mod volume;
 
 pub use checkpoint::{CleanShutdown, MetaProperties, OffsetCheckpoint, PartitionMetadata, read_offsets};
 pub use config::LogConfig;

@@ -1,9 +1,9 @@
 //! The open files of a process: a bounded number, and fewer when descriptors run out.
 //!
 //! When more than the limit are open, the ones longest unused are closed (second chance: a file that was used
-//! since it was last looked at goes to the back of the queue once). A file that was written to is synced
-//! before it is closed, because a failed write is reported only to descriptors that were open when the system
-//! found out.
+//! since it was last looked at goes to the back of the queue once). A failed write of a closed file is reported
+//! only by a sync of its volume, so the file's next flush includes one. Kernels before 5.8 do not report it at
+//! all; there a written file is synced before it is closed.
 //!
 //! [`SparingDisk`] meets "too many open files" by closing some and trying again, so that connections or other
 //! programs that take all descriptors do not look like a broken disk.
@@ -19,6 +19,7 @@ use parking_lot::Mutex;
 use crate::disk::{Access, Disk, Entry, File, Lock, Metadata, Space};
 use crate::error::is_shortage;
 use crate::files::SegmentFile;
+use crate::volume::Volume;
 
 /// Files that are closed at once when the system has no descriptor left.
 const CLOSED_AT_ONCE: usize = 32;
@@ -28,18 +29,35 @@ const CLOSED_AT_ONCE: usize = 32;
 pub struct OpenFiles {
     limit: usize,
     queue: Mutex<VecDeque<Weak<SegmentFile>>>,
+    volumes: Mutex<Vec<Arc<Volume>>>,
     has_warned: AtomicBool,
 }
 
 impl OpenFiles {
     /// Keeps about `limit` files open.
     pub fn new(limit: usize) -> Arc<Self> {
-        Arc::new(Self { limit: limit.max(1), queue: Mutex::default(), has_warned: AtomicBool::new(false) })
+        Arc::new(Self {
+            limit: limit.max(1),
+            queue: Mutex::default(),
+            volumes: Mutex::default(),
+            has_warned: AtomicBool::new(false),
+        })
     }
 
     /// How many files are open, without those that only a reader still holds.
     pub fn count(&self) -> usize {
         self.queue.lock().iter().filter_map(Weak::upgrade).filter(|file| file.is_open()).count()
+    }
+
+    /// Returns the volume of a log directory.
+    pub(crate) fn volume(&self, disk: &dyn Disk, directory: &Path) -> Arc<Volume> {
+        let mut volumes = self.volumes.lock();
+        if let Some(known) = volumes.iter().find(|volume| volume.path() == directory) {
+            return Arc::clone(known);
+        }
+        let volume = Arc::new(Volume::new(disk, directory));
+        volumes.push(Arc::clone(&volume));
+        volume
     }
 
     pub(crate) fn admit(&self, file: &Arc<SegmentFile>) {
@@ -69,8 +87,8 @@ impl OpenFiles {
             if file.retire() && !self.has_warned.swap(true, Ordering::Relaxed) {
                 let limit = self.limit;
                 tracing::warn!(
-                    "more log files are written to than the {limit} that may stay open: each is synced before it is \
-                     closed, which is slow. Raise the limit of open files (ulimit -n)"
+                    "more log files are written to than the {limit} that may stay open: appends reopen files, and \
+                     flushes take longer. Raise the limit of open files (ulimit -n)"
                 );
             }
         }

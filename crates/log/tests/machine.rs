@@ -60,18 +60,20 @@ fn without_any_descriptor_appends_are_refused_and_no_directory_goes_offline() {
 
 /// What is written through a descriptor and lost is reported to that descriptor alone.
 #[test]
-fn a_file_is_synced_before_it_is_closed_for_others_and_the_next_flush_hears_of_a_failure() {
+fn a_flushed_file_is_synced_before_it_is_closed_for_others_and_the_next_flush_hears_of_a_failure() {
     let disk = SimulatedDisk::seeded(1);
     let dirs = LogDirs::open(Arc::new(disk.clone()), &["/a".into()], 1).unwrap();
     dirs.format("cluster", 1, || Uuid::from_u128(1)).unwrap();
     load(&dirs, 1);
     let [first, second, third] = [0, 1, 2].map(|number| create(&dirs, number));
     append(&first, "value");
+    first.log.flush(1).unwrap();
+    append(&first, "value");
     disk.inject(Fault::once(Operation::Sync, "topic-0/00000000000000000000.log", io::ErrorKind::Other));
     append(&second, "value");
     append(&third, "value");
     disk.heal();
-    first.log.flush(1).unwrap_err();
+    first.log.flush(2).unwrap_err();
     assert!(first.log.is_failed());
     second.log.flush(1).unwrap();
 }

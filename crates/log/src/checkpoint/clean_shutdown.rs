@@ -33,6 +33,11 @@ impl CleanShutdown {
         Self::read_named(disk, &dir.join(LAST_CLEAN_SHUTDOWN_FILE))
     }
 
+    /// Returns when the file in `dir` was written; `None` when there is none.
+    pub(crate) fn written_ms(disk: &dyn Disk, dir: &Path) -> Option<i64> {
+        Some(disk.metadata(&dir.join(CLEAN_SHUTDOWN_FILE)).ok()?.modified_ms)
+    }
+
     fn read_named(disk: &dyn Disk, path: &Path) -> Result<Option<Self>, StorageError> {
         let text = match read_text(disk, path) {
             Err(error) if error.is_damage() => return Ok(Some(Self { broker_epoch: None })),

@@ -14,8 +14,8 @@ use std::path::Path;
 pub use clean_shutdown::CleanShutdown;
 pub use meta_properties::MetaProperties;
 pub(crate) use offsets::{
-    CLEANER_OFFSET_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT, RECOVERY_POINT_CHECKPOINT,
-    REPLICATION_OFFSET_CHECKPOINT, write_offsets,
+    CLEANER_OFFSET_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT, OffsetTable, RECOVERY_POINT_CHECKPOINT,
+    REPLICATION_OFFSET_CHECKPOINT,
 };
 pub use offsets::{OffsetCheckpoint, read_offsets};
 pub(crate) use partition_metadata::PARTITION_METADATA_FILE;
@@ -76,6 +76,13 @@ fn write_text(disk: &dyn Disk, path: &Path, text: &str, sync: bool) -> Result<()
 }
 
 pub(crate) fn parse<L: CheckpointLine>(text: &str) -> Result<Vec<L>, String> {
+    let mut entries = Vec::new();
+    parse_lines(text, |fields| L::parse(fields).map(|entry| entries.push(entry)))?;
+    Ok(entries)
+}
+
+/// Hands the fields of each entry to `take`, which returns `None` if they are not valid.
+fn parse_lines(text: &str, mut take: impl FnMut(&[&str]) -> Option<()>) -> Result<(), String> {
     let mut lines = text.lines();
     match lines.next().map(str::trim) {
         Some(VERSION) => {}
@@ -85,17 +92,17 @@ pub(crate) fn parse<L: CheckpointLine>(text: &str) -> Result<Vec<L>, String> {
         Some(Ok(count)) => count,
         _ => return Err("line 2: the number of entries expected".to_owned()),
     };
-    let mut entries = Vec::new();
-    for (number, line) in lines.enumerate() {
-        let fields: Vec<&str> = line.split_whitespace().collect();
-        let entry =
-            L::parse(&fields).ok_or_else(|| format!("line {}: no valid entry: {line:?}", number + 3))?;
-        entries.push(entry);
+    let (mut found, mut fields) = (0, Vec::new());
+    for line in lines {
+        fields.clear();
+        fields.extend(line.split_ascii_whitespace());
+        take(&fields).ok_or_else(|| format!("line {}: no valid entry: {line:?}", found + 3))?;
+        found += 1;
     }
-    if entries.len() != count {
-        return Err(format!("{count} entries announced, {} found", entries.len()));
+    if found != count {
+        return Err(format!("{count} entries announced, {found} found"));
     }
-    Ok(entries)
+    Ok(())
 }
 
 /// The value of `key` in lines of `key=value` or `key: value`.

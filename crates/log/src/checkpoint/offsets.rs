@@ -1,9 +1,10 @@
 //! The checkpoints that hold one offset for each partition of a log directory.
 
 use std::collections::BTreeMap;
+use std::fmt::Write;
 use std::path::Path;
 
-use super::CheckpointLine;
+use super::{VERSION, parse_lines, read_text, write_text};
 use crate::disk::Disk;
 use crate::error::StorageError;
 use crate::names::TopicPartition;
@@ -20,32 +21,83 @@ pub(crate) const CLEANER_OFFSET_CHECKPOINT: &str = "cleaner-offset-checkpoint";
 /// An offset for each partition.
 pub type OffsetCheckpoint = BTreeMap<TopicPartition, i64>;
 
-struct Line(TopicPartition, i64);
-
-impl CheckpointLine for Line {
-    fn parse(fields: &[&str]) -> Option<Self> {
-        let [topic, partition, offset] = fields else { return None };
-        Some(Self(TopicPartition::new(*topic, partition.parse().ok()?), offset.parse().ok()?))
-    }
-
-    fn write(&self, out: &mut String) {
-        out.push_str(&format!("{} {} {}", self.0.topic, self.0.partition, self.1));
-    }
-}
-
 /// Reads an offset checkpoint; empty when there is no such file.
 pub fn read_offsets(disk: &dyn Disk, path: &Path) -> Result<OffsetCheckpoint, StorageError> {
-    let lines = super::read::<Line>(disk, path)?.unwrap_or_default();
-    Ok(lines.into_iter().map(|line| (line.0, line.1)).collect())
+    let table = OffsetTable::read(disk, path)?;
+    Ok(table.entries().map(|(topic, index, offset)| (TopicPartition::new(topic, index), offset)).collect())
 }
 
-/// Replaces an offset checkpoint; durable on return.
-pub(crate) fn write_offsets(
-    disk: &dyn Disk,
-    path: &Path,
-    offsets: &OffsetCheckpoint,
-) -> Result<(), StorageError> {
-    let lines: Vec<Line> =
-        offsets.iter().map(|(partition, offset)| Line(partition.clone(), *offset)).collect();
-    super::write(disk, path, &lines, true)
+/// An offset checkpoint in 16 bytes for each partition: by topic, the offsets sorted by partition.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct OffsetTable(BTreeMap<String, Vec<(i32, i64)>>);
+
+impl OffsetTable {
+    /// Reads a checkpoint; empty when there is no such file.
+    pub(crate) fn read(disk: &dyn Disk, path: &Path) -> Result<Self, StorageError> {
+        let mut table = Self::default();
+        let Some(text) = read_text(disk, path)? else { return Ok(table) };
+        let parsed = parse_lines(&text, |fields| {
+            let [topic, index, offset] = fields else { return None };
+            table.insert(topic, index.parse().ok()?, offset.parse().ok()?);
+            Some(())
+        });
+        parsed.map(|()| table).map_err(|what| StorageError::damaged("read", path, what))
+    }
+
+    /// Replaces a checkpoint; durable on return.
+    pub(crate) fn write(&self, disk: &dyn Disk, path: &Path) -> Result<(), StorageError> {
+        let mut text = format!("{VERSION}\n{}\n", self.len());
+        for (topic, index, offset) in self.entries() {
+            writeln!(text, "{topic} {index} {offset}").expect("a string takes any text");
+        }
+        write_text(disk, path, &text, true)
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.0.values().map(Vec::len).sum()
+    }
+
+    pub(crate) fn get(&self, name: &TopicPartition) -> Option<i64> {
+        let offsets = self.0.get(&name.topic)?;
+        Some(offsets[find(offsets, name.partition).ok()?].1)
+    }
+
+    /// Adds or replaces an entry. Entries that come in order need no search.
+    pub(crate) fn insert(&mut self, topic: &str, index: i32, offset: i64) {
+        let offsets = match self.0.last_entry().filter(|last| last.key() == topic) {
+            Some(last) => last.into_mut(),
+            None => self.0.entry(topic.to_owned()).or_default(),
+        };
+        match find(offsets, index) {
+            Ok(at) => offsets[at].1 = offset,
+            Err(at) => offsets.insert(at, (index, offset)),
+        }
+    }
+
+    /// Returns the table without the entries for which `is_gone` holds.
+    pub(crate) fn without(&self, is_gone: impl Fn(&TopicPartition) -> bool) -> Self {
+        let mut kept = self.clone();
+        kept.0.retain(|topic, offsets| {
+            let mut name = TopicPartition::new(topic, 0);
+            offsets.retain(|(index, _)| {
+                name.partition = *index;
+                !is_gone(&name)
+            });
+            !offsets.is_empty()
+        });
+        kept
+    }
+
+    fn entries(&self) -> impl Iterator<Item = (&str, i32, i64)> {
+        self.0.iter().flat_map(|(topic, offsets)| {
+            offsets.iter().map(|(index, offset)| (topic.as_str(), *index, *offset))
+        })
+    }
+}
+
+fn find(offsets: &[(i32, i64)], index: i32) -> Result<usize, usize> {
+    match offsets.last() {
+        Some((last, _)) if *last < index => Err(offsets.len()),
+        _ => offsets.binary_search_by_key(&index, |(index, _)| *index),
+    }
 }

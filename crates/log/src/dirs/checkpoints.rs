@@ -9,84 +9,106 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use parking_lot::MutexGuard;
-
-use super::LogDirectory;
 use crate::checkpoint::{
-    CLEANER_OFFSET_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT, OffsetCheckpoint, RECOVERY_POINT_CHECKPOINT,
-    REPLICATION_OFFSET_CHECKPOINT, read_offsets, write_offsets,
+    CLEANER_OFFSET_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT, OffsetTable, RECOVERY_POINT_CHECKPOINT,
+    REPLICATION_OFFSET_CHECKPOINT,
 };
 use crate::config::LogConfig;
 use crate::disk::Disk;
 use crate::error::StorageError;
-use crate::log::LogOpening;
+use crate::log::{Log, LogOpening};
 use crate::names::TopicPartition;
 
-/// The right to write a directory's checkpoints.
-pub(super) struct Checkpoints<'d> {
-    path: &'d Path,
-    /// The checkpoint of compaction as it was written last.
-    compacted_to: MutexGuard<'d, OffsetCheckpoint>,
+/// The four checkpoints of a directory.
+#[derive(Debug)]
+pub(super) struct Checkpoints {
+    pub(super) recovery_points: Checkpoint,
+    pub(super) log_starts: Checkpoint,
+    pub(super) high_watermarks: Checkpoint,
+    pub(super) compacted_to: Checkpoint,
 }
 
-impl LogDirectory {
-    /// Waits for whoever writes the checkpoints now.
-    pub(super) fn checkpoints(&self) -> Checkpoints<'_> {
-        Checkpoints { path: self.path(), compacted_to: self.compacted_to.lock() }
+/// A checkpoint file, which is read at most once.
+#[derive(Debug)]
+pub(super) struct Checkpoint {
+    path: PathBuf,
+    /// `None` before the file is read, and after a write that failed.
+    content: Option<Arc<OffsetTable>>,
+    /// Whether this process wrote the content. A process that crashed may have left it unsynced.
+    is_durable: bool,
+}
+
+impl Checkpoint {
+    /// Returns the content. A damaged file costs only time: it is taken for missing, and logs are verified
+    /// from their beginning.
+    pub(super) fn read(&mut self, disk: &dyn Disk) -> Result<Arc<OffsetTable>, StorageError> {
+        if let Some(known) = &self.content {
+            return Ok(Arc::clone(known));
+        }
+        let table = match OffsetTable::read(disk, &self.path) {
+            Err(error) if error.is_damage() => {
+                tracing::warn!(%error, "ignoring an unreadable checkpoint file");
+                OffsetTable::default()
+            }
+            other => other?,
+        };
+        Ok(Arc::clone(self.content.insert(Arc::new(table))))
+    }
+
+    pub(super) fn write(&mut self, disk: &dyn Disk, table: OffsetTable) -> Result<(), StorageError> {
+        (self.content, self.is_durable) = (None, false);
+        table.write(disk, &self.path)?;
+        (self.content, self.is_durable) = (Some(Arc::new(table)), true);
+        Ok(())
+    }
+
+    pub(super) fn write_if_changed(
+        &mut self,
+        disk: &dyn Disk,
+        table: OffsetTable,
+    ) -> Result<(), StorageError> {
+        if *self.read(disk)? == table { Ok(()) } else { self.write(disk, table) }
+    }
+
+    fn says(&self, name: &TopicPartition, holds: impl FnOnce(Option<i64>) -> bool) -> bool {
+        self.content.as_ref().is_some_and(|table| holds(table.get(name)))
     }
 }
 
-impl Checkpoints<'_> {
-    pub(super) fn write_recovery_points(
-        &self,
-        disk: &dyn Disk,
-        of: &OffsetCheckpoint,
-    ) -> Result<(), StorageError> {
-        write_offsets(disk, &self.path.join(RECOVERY_POINT_CHECKPOINT), of)
+impl Checkpoints {
+    pub(super) fn new(directory: &Path) -> Self {
+        let file = |name| Checkpoint { path: directory.join(name), content: None, is_durable: false };
+        Self {
+            recovery_points: file(RECOVERY_POINT_CHECKPOINT),
+            log_starts: file(LOG_START_OFFSET_CHECKPOINT),
+            high_watermarks: file(REPLICATION_OFFSET_CHECKPOINT),
+            compacted_to: file(CLEANER_OFFSET_CHECKPOINT),
+        }
     }
 
     /// Lowers one log's recovery point. Writes only where it is higher.
     pub(super) fn lower_recovery_point(
-        &self,
+        &mut self,
         disk: &dyn Disk,
         partition: &TopicPartition,
         offset: i64,
     ) -> Result<(), StorageError> {
-        let mut known = load(disk, &self.path.join(RECOVERY_POINT_CHECKPOINT))?;
-        match known.get_mut(partition).filter(|known| **known > offset) {
-            Some(known) => *known = offset,
-            None => return Ok(()),
+        let known = self.recovery_points.read(disk)?;
+        if known.get(partition) <= Some(offset) {
+            return Ok(());
         }
-        self.write_recovery_points(disk, &known)
+        let mut lowered = OffsetTable::clone(&known);
+        lowered.insert(&partition.topic, partition.partition, offset);
+        self.recovery_points.write(disk, lowered)
     }
 
-    pub(super) fn write_log_starts(
-        &self,
-        disk: &dyn Disk,
-        of: &OffsetCheckpoint,
-    ) -> Result<(), StorageError> {
-        write_offsets(disk, &self.path.join(LOG_START_OFFSET_CHECKPOINT), of)
-    }
-
-    pub(super) fn write_high_watermarks(
-        &self,
-        disk: &dyn Disk,
-        of: &OffsetCheckpoint,
-    ) -> Result<(), StorageError> {
-        write_offsets(disk, &self.path.join(REPLICATION_OFFSET_CHECKPOINT), of)
-    }
-
-    /// Writes up to where logs are compacted, unless that is what was written last.
-    pub(super) fn write_compacted_to(
-        &mut self,
-        disk: &dyn Disk,
-        of: OffsetCheckpoint,
-    ) -> Result<(), StorageError> {
-        if *self.compacted_to != of {
-            write_offsets(disk, &self.path.join(CLEANER_OFFSET_CHECKPOINT), &of)?;
-            *self.compacted_to = of;
-        }
-        Ok(())
+    /// Whether the checkpoints are still true of a log that was truncated. They mostly are: a follower drops
+    /// only its newest records.
+    pub(super) fn hold_for(&self, name: &TopicPartition, log: &Log) -> bool {
+        self.recovery_points.is_durable
+            && self.recovery_points.says(name, |offset| offset <= Some(log.verified_to()))
+            && self.log_starts.says(name, |offset| offset == log.log_start_to_checkpoint())
+            && self.compacted_to.says(name, |offset| offset <= Some(log.compacted_to()))
     }
 
     /// Removes the entries of logs that are gone. Writes only where there are some.
@@ -95,58 +117,32 @@ impl Checkpoints<'_> {
         disk: &dyn Disk,
         is_gone: impl Fn(&TopicPartition) -> bool,
     ) -> Result<(), StorageError> {
-        let files = [RECOVERY_POINT_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT, REPLICATION_OFFSET_CHECKPOINT];
-        for path in files.map(|name| self.path.join(name)) {
-            let known = load(disk, &path)?;
-            if let Some(kept) = without(&known, &is_gone) {
-                write_offsets(disk, &path, &kept)?;
-            }
+        let Self { recovery_points, log_starts, high_watermarks, compacted_to } = self;
+        for checkpoint in [recovery_points, log_starts, high_watermarks, compacted_to] {
+            let kept = checkpoint.read(disk)?.without(&is_gone);
+            checkpoint.write_if_changed(disk, kept)?;
         }
-        match without(&load(disk, &self.path.join(CLEANER_OFFSET_CHECKPOINT))?, &is_gone) {
-            Some(kept) => self.write_compacted_to(disk, kept),
-            None => Ok(()),
-        }
+        Ok(())
     }
 
-    /// What the checkpoints say. A damaged one costs only time: it is taken for missing, and logs are
-    /// verified from their beginning.
+    /// Returns the content of all four.
     pub(super) fn load(&mut self, disk: &dyn Disk) -> Result<Offsets, StorageError> {
-        let read = |name| load(disk, &self.path.join(name));
-        let offsets = Offsets {
-            recovery_points: read(RECOVERY_POINT_CHECKPOINT)?,
-            log_starts: read(LOG_START_OFFSET_CHECKPOINT)?,
-            high_watermarks: read(REPLICATION_OFFSET_CHECKPOINT)?,
-            compacted_to: read(CLEANER_OFFSET_CHECKPOINT)?,
-        };
-        self.compacted_to.clone_from(&offsets.compacted_to);
-        Ok(offsets)
+        Ok(Offsets {
+            recovery_points: self.recovery_points.read(disk)?,
+            log_starts: self.log_starts.read(disk)?,
+            high_watermarks: self.high_watermarks.read(disk)?,
+            compacted_to: self.compacted_to.read(disk)?,
+        })
     }
 }
 
-fn load(disk: &dyn Disk, path: &Path) -> Result<OffsetCheckpoint, StorageError> {
-    match read_offsets(disk, path) {
-        Err(error) if error.is_damage() => {
-            tracing::warn!(%error, "ignoring an unreadable checkpoint file");
-            Ok(OffsetCheckpoint::new())
-        }
-        other => other,
-    }
-}
-
-/// What is left without the logs that are gone; `None` when there is nothing of them.
-fn without(known: &OffsetCheckpoint, is_gone: impl Fn(&TopicPartition) -> bool) -> Option<OffsetCheckpoint> {
-    let kept = known.iter().filter(|(name, _)| !is_gone(name)).map(|(name, offset)| (name.clone(), *offset));
-    let kept: OffsetCheckpoint = kept.collect();
-    (kept.len() < known.len()).then_some(kept)
-}
-
-/// What the checkpoints of a directory say.
-#[derive(Debug, Default)]
+/// The content of a directory's checkpoints.
+#[derive(Debug)]
 pub(super) struct Offsets {
-    pub(super) recovery_points: OffsetCheckpoint,
-    pub(super) log_starts: OffsetCheckpoint,
-    pub(super) high_watermarks: OffsetCheckpoint,
-    pub(super) compacted_to: OffsetCheckpoint,
+    pub(super) recovery_points: Arc<OffsetTable>,
+    pub(super) log_starts: Arc<OffsetTable>,
+    pub(super) high_watermarks: Arc<OffsetTable>,
+    pub(super) compacted_to: Arc<OffsetTable>,
 }
 
 impl Offsets {
@@ -158,7 +154,7 @@ impl Offsets {
         was_clean: bool,
         now_ms: i64,
     ) -> LogOpening {
-        let of = |offsets: &OffsetCheckpoint| offsets.get(partition).copied().unwrap_or(0);
+        let of = |offsets: &OffsetTable| offsets.get(partition).unwrap_or(0);
         let (log_start_offset, recovery_point) = (of(&self.log_starts), of(&self.recovery_points));
         LogOpening { dir, config, log_start_offset, recovery_point, was_clean, is_contiguous: false, now_ms }
     }

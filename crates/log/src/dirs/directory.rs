@@ -4,10 +4,11 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicUsize;
 
 use klamm_protocol::Uuid;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
+use super::checkpoints::Checkpoints;
 use super::{DirsError, is_missing};
-use crate::checkpoint::{CleanShutdown, MetaProperties, OffsetCheckpoint};
+use crate::checkpoint::{CleanShutdown, MetaProperties};
 use crate::disk::{Disk, Lock};
 use crate::error::StorageError;
 
@@ -25,8 +26,9 @@ pub struct LogDirectory {
     last_clean_shutdown: Option<CleanShutdown>,
     lock: Mutex<Option<Box<dyn Lock>>>,
     replica_count: AtomicUsize,
-    /// The checkpoint of compaction as it was written last. Held while any of the checkpoints is written.
-    pub(super) compacted_to: Mutex<OffsetCheckpoint>,
+    /// When the last stop was marked as clean.
+    stopped_ms: Option<i64>,
+    checkpoints: Mutex<Checkpoints>,
 }
 
 impl LogDirectory {
@@ -39,7 +41,8 @@ impl LogDirectory {
             last_clean_shutdown: None,
             lock: Mutex::new(None),
             replica_count: AtomicUsize::new(0),
-            compacted_to: Mutex::default(),
+            stopped_ms: None,
+            checkpoints: Mutex::new(Checkpoints::new(path)),
         };
         match directory.try_open(disk) {
             // Told by whoever opens the directories: it is no news where no other is left to go on with.
@@ -62,6 +65,7 @@ impl LogDirectory {
         self.lock = Mutex::new(Some(lock));
         self.meta = Mutex::new(MetaProperties::read(disk, path)?);
         self.clean_shutdown = CleanShutdown::read(disk, path)?;
+        self.stopped_ms = self.clean_shutdown.and_then(|_| CleanShutdown::written_ms(disk, path));
         self.last_clean_shutdown = match self.clean_shutdown {
             None => CleanShutdown::read_set_aside(disk, path)?,
             clean => clean,
@@ -103,6 +107,16 @@ impl LogDirectory {
     /// stopped cleanly in that.
     pub fn previous_broker_epoch(&self) -> Option<i64> {
         self.last_clean_shutdown?.broker_epoch
+    }
+
+    /// Returns when the last stop ended; `None` if it was not clean.
+    pub(super) fn stopped_ms(&self) -> Option<i64> {
+        self.stopped_ms
+    }
+
+    /// Waits until no other thread writes the checkpoints.
+    pub(super) fn checkpoints(&self) -> MutexGuard<'_, Checkpoints> {
+        self.checkpoints.lock()
     }
 
     /// A broken disk takes the directory offline for good. A full one, a damaged file or a lack of file

@@ -1,20 +1,18 @@
 //! Loading all partitions on start.
 
-use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use klamm_protocol::Uuid;
-use parking_lot::Mutex;
 
 use super::checkpoints::Offsets;
 use super::namesakes::keep_better;
-use super::{FailedReplica, LogDirectory, LogDirs, Replica};
-use crate::checkpoint::PartitionMetadata;
+use super::{FailedReplica, LogDirectory, LogDirs, Replica, in_parallel};
+use crate::checkpoint::{OffsetTable, PartitionMetadata};
 use crate::config::LogConfig;
 use crate::error::StorageError;
-use crate::log::{Log, RecoveryReport};
+use crate::log::{Log, LogOpening, RecoveryReport};
 use crate::names::{FolderKind, TopicPartition, parse_folder_name};
 
 /// How partitions are loaded.
@@ -34,6 +32,8 @@ pub struct Loading<'a> {
 pub struct LoadReport {
     /// How many replicas were loaded.
     pub loaded: usize,
+    /// How many of them were opened from the summaries of a clean stop, without reading their files.
+    pub summarized: usize,
     /// Replicas of which there is something to tell.
     pub recovered: Vec<(TopicPartition, RecoveryReport)>,
     /// Replicas that could not be loaded.
@@ -47,24 +47,27 @@ struct Folder {
     path: PathBuf,
     directory: Arc<LogDirectory>,
     offsets: Arc<Offsets>,
+    summary: Option<Vec<u8>>,
 }
 
-type Outcome = (Folder, Result<(Replica, RecoveryReport), StorageError>);
+/// A replica and the report of reading its files; `None` if its summary was enough.
+type Loaded = (Replica, Option<Box<RecoveryReport>>);
+type Outcome = Result<Loaded, StorageError>;
 
 /// The directories in which a log ends before what its checkpoint says is on the device: it was cut right
 /// before a crash. What is appended to it from now on must not be trusted for that.
-fn directories_with_shorter_logs(outcomes: &[Outcome]) -> Vec<Arc<LogDirectory>> {
-    let is_shorter = |(folder, outcome): &&Outcome| {
+fn directories_with_shorter_logs(folders: &[Folder], outcomes: &[Outcome]) -> Vec<Arc<LogDirectory>> {
+    let is_shorter = |(folder, outcome): &(&Folder, &Outcome)| {
         let known = folder
             .offsets
             .recovery_points
             .get(&folder.partition)
             .filter(|_| folder.kind == FolderKind::Current);
         let loaded = outcome.as_ref().ok().map(|(replica, _)| replica.log.log_end_offset());
-        known.zip(loaded).is_some_and(|(known, end)| *known > end)
+        known.zip(loaded).is_some_and(|(known, end)| known > end)
     };
     let mut shorter: Vec<_> =
-        outcomes.iter().filter(is_shorter).map(|(folder, _)| folder.directory.clone()).collect();
+        folders.iter().zip(outcomes).filter(is_shorter).map(|(folder, _)| folder.directory.clone()).collect();
     shorter.dedup_by(|one, other| Arc::ptr_eq(one, other));
     shorter
 }
@@ -76,16 +79,20 @@ impl LogDirs {
     pub fn load(&self, loading: &Loading<'_>) -> Result<LoadReport, StorageError> {
         self.contents.write().reserved.insert(loading.except.clone());
         let mut folders = Vec::new();
-        for directory in self.online() {
+        let mut directories: Vec<_> = self.online().collect();
+        directories.sort_by_key(|directory| directory.path());
+        for directory in directories {
             let found = self.folders_of(directory, loading.except);
             folders.extend(self.on(directory, found).unwrap_or_default());
         }
-        let outcomes = self.load_folders(folders, loading);
-        let shorter = directories_with_shorter_logs(&outcomes);
+        let outcomes = in_parallel(&folders, loading.threads, |folder| self.load_folder(folder, loading));
+        let shorter = directories_with_shorter_logs(&folders, &outcomes);
         let mut report = LoadReport::default();
-        for (folder, outcome) in outcomes {
+        for (folder, outcome) in folders.into_iter().zip(outcomes) {
             match outcome {
                 Ok((replica, recovery)) => {
+                    report.summarized += usize::from(recovery.is_none());
+                    let recovery = recovery.map(|report| *report).unwrap_or_default();
                     self.add_loaded(folder, replica, recovery, loading.now_ms, &mut report)
                 }
                 Err(error) => {
@@ -122,18 +129,22 @@ impl LogDirs {
         except: &TopicPartition,
     ) -> Result<Vec<Folder>, StorageError> {
         directory.begin(&*self.disk)?;
-        let names = directory.folders(&*self.disk)?;
+        let mut summaries = self.take_summaries(directory)?;
+        let names = directory.folders(&*self.disk)?.into_iter();
+        let mut names: Vec<_> = names.filter_map(|name| Some((parse_folder_name(&name)?, name))).collect();
+        // Logs that lie in memory in this order are visited faster.
+        names.sort_by(|((one, _), _), ((other, _), _)| one.cmp(other));
         let offsets = Arc::new(self.offsets_of(directory, &names, except)?);
         let mut folders = Vec::new();
-        for name in names {
-            let Some((partition, kind)) = parse_folder_name(&name) else { continue };
+        for ((partition, kind), name) in names {
             let path = directory.path().join(&name);
             match kind {
                 FolderKind::Deleted => self.remove_folder(&path)?,
                 FolderKind::Stray => {}
                 FolderKind::Current | FolderKind::Future if partition != *except => {
                     let (directory, offsets) = (Arc::clone(directory), Arc::clone(&offsets));
-                    folders.push(Folder { partition, kind, path, directory, offsets });
+                    let summary = summaries.remove(&name);
+                    folders.push(Folder { partition, kind, path, directory, offsets, summary });
                 }
                 FolderKind::Current | FolderKind::Future => {}
             }
@@ -146,14 +157,15 @@ impl LogDirs {
     fn offsets_of(
         &self,
         directory: &LogDirectory,
-        names: &[String],
+        names: &[((TopicPartition, FolderKind), String)],
         except: &TopicPartition,
     ) -> Result<Offsets, StorageError> {
-        let parsed = names.iter().filter_map(|name| parse_folder_name(name));
-        let current = parsed.filter(|(_, kind)| *kind == FolderKind::Current).map(|(partition, _)| partition);
-        let current: BTreeSet<TopicPartition> = current.collect();
+        let mut current = OffsetTable::default();
+        for ((name, _), _) in names.iter().filter(|((_, kind), _)| *kind == FolderKind::Current) {
+            current.insert(&name.topic, name.partition, 0);
+        }
         let mut checkpoints = directory.checkpoints();
-        match checkpoints.forget(&*self.disk, |name| name != except && !current.contains(name)) {
+        match checkpoints.forget(&*self.disk, |name| name != except && current.get(name).is_none()) {
             // Nothing is written to a new log of such a name either, before the next checkpoint leaves them
             // out.
             Err(error) if error.is_full() => {
@@ -173,32 +185,7 @@ impl LogDirs {
         self.disk.remove_dir(path).map_err(|e| StorageError::new("remove", path, e))
     }
 
-    fn load_folders(&self, folders: Vec<Folder>, loading: &Loading<'_>) -> Vec<Outcome> {
-        let queue = Mutex::new(folders.into_iter());
-        let outcomes = Mutex::new(Vec::new());
-        let work = || {
-            loop {
-                let next = queue.lock().next();
-                let Some(folder) = next else { break };
-                let outcome = self.load_folder(&folder, loading);
-                outcomes.lock().push((folder, outcome));
-            }
-        };
-        if loading.threads <= 1 {
-            work();
-        } else {
-            std::thread::scope(|scope| (0..loading.threads).for_each(|_| drop(scope.spawn(work))));
-        }
-        let mut outcomes = outcomes.into_inner();
-        outcomes.sort_by(|(a, _), (b, _)| a.path.cmp(&b.path));
-        outcomes
-    }
-
-    fn load_folder(
-        &self,
-        folder: &Folder,
-        loading: &Loading<'_>,
-    ) -> Result<(Replica, RecoveryReport), StorageError> {
+    fn load_folder(&self, folder: &Folder, loading: &Loading<'_>) -> Outcome {
         let partition = &folder.partition;
         let config = (loading.config_of)(partition);
         let was_clean = folder.directory.was_clean();
@@ -208,18 +195,28 @@ impl LogDirs {
             // The checkpoints are about the current replica.
             (opening.recovery_point, opening.log_start_offset) = (0, 0);
         }
-        let topic_id = PartitionMetadata::read(&*self.disk, &folder.path)?.map(|metadata| metadata.topic_id);
-        let (log, report) = Log::open(Arc::clone(&self.disk), Arc::clone(&self.files), opening)?;
+        let (mut replica, report) = self.open_folder(folder, opening)?;
         if let Some(high_watermark) = folder.offsets.high_watermarks.get(partition) {
-            log.set_high_watermark(*high_watermark);
+            replica.log.set_high_watermark(high_watermark);
         }
         if let Some(compacted_to) = folder.offsets.compacted_to.get(partition) {
-            log.set_compacted_to(*compacted_to);
+            replica.log.set_compacted_to(compacted_to);
         }
-        let directory = Arc::clone(&folder.directory);
         // Without records it does not matter whose folder it was.
-        let topic_id = topic_id.filter(|id| *id != Uuid::ZERO || log.size() > 0);
-        Ok((Replica { log: Arc::new(log), directory, topic_id }, report))
+        replica.topic_id = replica.topic_id.filter(|id| *id != Uuid::ZERO || replica.log.size() > 0);
+        Ok((replica, report))
+    }
+
+    fn open_folder(&self, folder: &Folder, opening: LogOpening) -> Outcome {
+        if let Some(summary) = &folder.summary
+            && let Some(replica) = self.open_from_summary(&folder.directory, opening.clone(), summary)
+        {
+            return Ok((replica, None));
+        }
+        let topic_id = PartitionMetadata::read(&*self.disk, &folder.path)?.map(|metadata| metadata.topic_id);
+        let (log, report) = Log::open(Arc::clone(&self.disk), Arc::clone(&self.files), opening)?;
+        let directory = Arc::clone(&folder.directory);
+        Ok((Replica { log: Arc::new(log), directory, topic_id }, Some(Box::new(report))))
     }
 
     fn add_loaded(

@@ -14,9 +14,11 @@ mod failures;
 mod load;
 mod movement;
 mod namesakes;
+mod parallel;
 mod removal;
 mod room;
 mod stop;
+mod summaries;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -41,7 +43,9 @@ use crate::error::StorageError;
 use crate::log::{Log, LogOpening, RecoveryReport};
 use crate::names::{FolderKind, TopicPartition, folder_name};
 use crate::open_files::{OpenFiles, SparingDisk};
+use crate::volume::Volume;
 use failures::FailureListener;
+use parallel::in_parallel;
 
 /// A partition's log and where it is.
 #[derive(Clone, Debug)]
@@ -371,8 +375,7 @@ impl LogDirs {
             is_contiguous: true,
             now_ms,
         };
-        let (log, _) = Log::open(Arc::clone(&self.disk), Arc::clone(&self.files), opening)?;
-        log.folder_is_new();
+        let log = Log::in_new_folder(Arc::clone(&self.disk), Arc::clone(&self.files), opening);
         directory.replica_count().fetch_add(1, Ordering::Relaxed);
         Ok(Replica { log: Arc::new(log), directory, topic_id })
     }
@@ -434,6 +437,33 @@ impl LogDirs {
     /// From now on a stop of this directory counts as unclean until [`close`](Self::close).
     pub fn begin(&self, directory: &LogDirectory) -> Result<(), StorageError> {
         directory.begin(&*self.disk)
+    }
+
+    /// Syncs the folders of new partitions together if they are many, so that their first appends do not
+    /// wait for the device one by one. For a periodic task.
+    pub fn sync_new_folders(&self) -> Result<(), StorageError> {
+        self.online()
+            .try_for_each(|directory| self.on(directory, self.volume(directory).sync_topic_ids(&*self.disk)))
+    }
+
+    fn volume(&self, directory: &LogDirectory) -> Arc<Volume> {
+        self.files.volume(&*self.disk, directory.path())
+    }
+
+    /// Visits the current replicas in a directory. `visit` must not wait: the map of partitions is locked.
+    fn visit_replicas(
+        &self,
+        directory: &Arc<LogDirectory>,
+        mut visit: impl FnMut(&TopicPartition, &Replica),
+    ) {
+        let contents = self.contents.read();
+        let namesakes =
+            contents.namesakes.iter().flat_map(|(name, all)| all.iter().map(move |one| (name, one)));
+        for (name, replica) in contents.replicas.iter().chain(namesakes) {
+            if Arc::ptr_eq(&replica.directory, directory) {
+                visit(name, replica);
+            }
+        }
     }
 
     fn online(&self) -> impl Iterator<Item = &Arc<LogDirectory>> {

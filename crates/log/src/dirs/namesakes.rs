@@ -4,6 +4,8 @@
 //! be another topic's by then. Which topic is meant the metadata says: until it did, all are kept, and those
 //! that are not chosen go aside, and not away.
 
+use std::collections::btree_map::Entry;
+
 use klamm_protocol::Uuid;
 
 use super::{Contents, LogDirs, Replica};
@@ -45,16 +47,18 @@ impl LogDirs {
     /// returned.
     pub(super) fn add_replica(&self, partition: &TopicPartition, replica: Replica) -> Option<Replica> {
         let Contents { replicas, namesakes, .. } = &mut *self.contents.write();
-        let mut known =
-            replicas.get_mut(partition).into_iter().chain(namesakes.get_mut(partition).into_iter().flatten());
+        let first = match replicas.entry(partition.clone()) {
+            Entry::Occupied(first) => first.into_mut(),
+            Entry::Vacant(place) => {
+                place.insert(replica);
+                return None;
+            }
+        };
+        let mut known = std::iter::once(first).chain(namesakes.get_mut(partition).into_iter().flatten());
         if let Some(known) = known.find(|known| known.topic_id == replica.topic_id) {
             return Some(keep_better(known, replica));
         }
-        if replicas.contains_key(partition) {
-            namesakes.entry(partition.clone()).or_default().push(replica);
-        } else {
-            replicas.insert(partition.clone(), replica);
-        }
+        namesakes.entry(partition.clone()).or_default().push(replica);
         None
     }
 }

@@ -158,8 +158,22 @@ impl LogDirs {
         let due: Vec<_> = self.deleted.lock().extract_if(.., |(due_ms, _)| *due_ms <= now_ms).collect();
         let mut due = due.into_iter().filter(|(_, log)| !self.is_offline(&log.dir()));
         due.try_for_each(|(_, log)| log.remove())?;
-        for (_, replica) in self.replicas().into_iter().filter(|(_, replica)| replica.directory.is_online()) {
-            self.on(&replica.directory, replica.log.remove_deleted_files(now_ms).map(|_| ()))?;
+        self.online()
+            .try_for_each(|directory| self.on(directory, self.remove_deleted_files(directory, now_ms)))
+    }
+
+    /// Looks at the logs only while one of them has deleted segments.
+    fn remove_deleted_files(&self, directory: &Arc<LogDirectory>, now_ms: i64) -> Result<(), StorageError> {
+        let (volume, mut logs) = (self.volume(directory), Vec::new());
+        if volume.take_deleted_files() {
+            self.visit_replicas(directory, |_, replica| logs.push(Arc::clone(&replica.log)));
+        }
+        for log in logs {
+            let next_due_ms = log.remove_deleted_files(now_ms);
+            if !matches!(next_due_ms, Ok(None)) {
+                volume.note_deleted_files();
+            }
+            next_due_ms?;
         }
         Ok(())
     }

@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-
-use super::{LogDirectory, LogDirs, Replica};
-use crate::checkpoint::OffsetCheckpoint;
-use crate::error::{SYNC, StorageError};
+use super::{LogDirectory, LogDirs, Replica, in_parallel};
+use crate::bounds::MANY_LOGS;
+use crate::checkpoint::OffsetTable;
+use crate::error::StorageError;
 use crate::log::Log;
 use crate::names::TopicPartition;
 
@@ -36,8 +35,10 @@ impl LogDirs {
         else {
             return Ok(());
         };
+        let name = dir.file_name().and_then(|name| TopicPartition::parse(name.to_str()?));
         let written = match directory.error() {
             Some(error) => Err(error),
+            None if name.is_some_and(|name| directory.checkpoints().hold_for(&name, log)) => Ok(()),
             None => self.on(directory, self.write_checkpoints(directory)),
         };
         written.inspect_err(|error| self.give_up(log, error))
@@ -99,98 +100,83 @@ impl LogDirs {
         threads: usize,
     ) -> Result<(), StorageError> {
         let futures = futures.values().filter(|future| Arc::ptr_eq(&future.directory, directory));
-        let logs: Vec<Arc<Log>> = self
-            .logs_in(directory)
-            .into_iter()
-            .map(|(_, log)| log)
-            .chain(futures.map(|future| Arc::clone(&future.log)))
-            .collect();
+        let mut logs = Vec::new();
+        self.visit_logs(directory, |_, log| logs.push(Arc::clone(log)));
+        logs.extend(futures.map(|future| Arc::clone(&future.log)));
+        let (volume, are_many) = (self.volume(directory), logs.len() >= MANY_LOGS);
         let changed = logs.iter().filter(|log| log.is_changed()).count();
-        let each = changed < CHANGED_LOGS_FOR_VOLUME_SYNC || !self.disk.syncs_volumes();
-        close_all(&logs, each, threads)?;
-        if !each {
-            let path = directory.path();
-            self.disk.sync_volume(path).map_err(|e| StorageError::new(SYNC, path, e))?;
+        let together = (are_many || changed >= CHANGED_LOGS_FOR_VOLUME_SYNC) && volume.reports_errors();
+        // Closing raises the recovery points before the volume is synced: no checkpoint may record them yet.
+        let checkpoints = directory.checkpoints();
+        let closed = in_parallel(&logs, threads, |log| log.close(!together).map(drop));
+        closed.into_iter().collect::<Result<(), _>>()?;
+        if together {
+            volume.sync(&*self.disk)?;
         }
+        drop(checkpoints);
         self.write_checkpoints(directory)?;
         self.write_high_watermarks(directory)?;
         // The next start has to look at a log that failed, since what it has on the disk contradicts itself,
         // and at one that misses records.
-        match logs.iter().any(|log| log.is_failed() || log.first_missing_offset().is_some()) {
-            true => Ok(()),
-            false => directory.end(&*self.disk, broker_epoch),
+        if logs.iter().any(|log| log.is_failed() || log.first_missing_offset().is_some()) {
+            return Ok(());
         }
+        directory.end(&*self.disk, broker_epoch)?;
+        // A summary also vouches for `partition.metadata`, which only the sync of the volume covers.
+        if are_many && together {
+            self.write_summaries(directory, broker_epoch, threads);
+        }
+        Ok(())
     }
 
+    /// Writes even if nothing changed, so that an idle directory notices a failed disk.
     pub(super) fn write_checkpoints(&self, directory: &Arc<LogDirectory>) -> Result<(), StorageError> {
-        let checkpoints = directory.checkpoints();
-        let logs = self.logs_in(directory);
-        let recovery_points = logs.iter().map(|(name, log)| (name.clone(), log.verified_to())).collect();
-        checkpoints.write_recovery_points(&*self.disk, &recovery_points)?;
-        // A log that begins with its first segment needs no entry.
-        let begins_later = |log: &Log| log.log_start_offset() != log.segment_base_offsets()[0];
-        let log_starts = logs.iter().filter(|(_, log)| begins_later(log));
-        let log_starts = log_starts.map(|(name, log)| (name.clone(), log.log_start_offset())).collect();
-        checkpoints.write_log_starts(&*self.disk, &log_starts)?;
+        let mut checkpoints = directory.checkpoints();
+        let (mut recovery_points, mut log_starts) = (OffsetTable::default(), OffsetTable::default());
+        self.visit_logs(directory, |name, log| {
+            recovery_points.insert(&name.topic, name.partition, log.verified_to());
+            if let Some(offset) = log.log_start_to_checkpoint() {
+                log_starts.insert(&name.topic, name.partition, offset);
+            }
+        });
+        checkpoints.recovery_points.write(&*self.disk, recovery_points)?;
+        checkpoints.log_starts.write(&*self.disk, log_starts)?;
         drop(checkpoints);
         self.write_compacted_to(directory)
     }
 
     fn write_high_watermarks(&self, directory: &Arc<LogDirectory>) -> Result<(), StorageError> {
-        let checkpoints = directory.checkpoints();
-        let offsets = offsets(&self.replicas_in(directory), Log::high_watermark);
-        checkpoints.write_high_watermarks(&*self.disk, &offsets)
+        let checkpoint = &mut directory.checkpoints().high_watermarks;
+        let offsets = self.offsets_in(directory, |log| Some(log.high_watermark()));
+        match offsets.len() >= MANY_LOGS {
+            true => checkpoint.write_if_changed(&*self.disk, offsets),
+            false => checkpoint.write(&*self.disk, offsets),
+        }
     }
 
     fn write_compacted_to(&self, directory: &Arc<LogDirectory>) -> Result<(), StorageError> {
-        let mut checkpoints = directory.checkpoints();
-        let mut compacted = self.replicas_in(directory);
-        compacted.retain(|(_, replica)| replica.log.compacted_to() > replica.log.log_start_offset());
-        checkpoints.write_compacted_to(&*self.disk, offsets(&compacted, Log::compacted_to))
+        let checkpoint = &mut directory.checkpoints().compacted_to;
+        let compacted_to = |log: &Log| Some(log.compacted_to()).filter(|to| *to > log.log_start_offset());
+        checkpoint.write_if_changed(&*self.disk, self.offsets_in(directory, compacted_to))
     }
 
-    /// The current logs in a directory, with those that were opened separately.
-    fn logs_in(&self, directory: &Arc<LogDirectory>) -> Vec<(TopicPartition, Arc<Log>)> {
-        let replicas = self.replicas_in(directory).into_iter().map(|(name, replica)| (name, replica.log));
-        let contents = self.contents.read();
-        let separate =
-            contents.separate.iter().filter(|(_, separate)| Arc::ptr_eq(&separate.directory, directory));
-        replicas.chain(separate.map(|(name, separate)| (name.clone(), Arc::clone(&separate.log)))).collect()
+    fn offsets_in(&self, directory: &Arc<LogDirectory>, of: impl Fn(&Log) -> Option<i64>) -> OffsetTable {
+        let mut table = OffsetTable::default();
+        self.visit_replicas(directory, |name, replica| {
+            if let Some(offset) = of(&replica.log) {
+                table.insert(&name.topic, name.partition, offset);
+            }
+        });
+        table
     }
 
-    fn replicas_in(&self, directory: &Arc<LogDirectory>) -> Vec<(TopicPartition, Replica)> {
-        let contents = self.contents.read();
-        let mut replicas = super::listed(&contents.replicas);
-        let others = contents
-            .namesakes
-            .iter()
-            .flat_map(|(name, others)| others.iter().map(|other| (name.clone(), other.clone())));
-        replicas.extend(others);
-        replicas.retain(|(_, replica)| Arc::ptr_eq(&replica.directory, directory));
-        replicas
-    }
-}
-
-fn offsets(replicas: &[(TopicPartition, Replica)], of: impl Fn(&Log) -> i64) -> OffsetCheckpoint {
-    replicas.iter().map(|(partition, replica)| (partition.clone(), of(&replica.log))).collect()
-}
-
-fn close_all(logs: &[Arc<Log>], sync: bool, threads: usize) -> Result<(), StorageError> {
-    let queue = Mutex::new(logs.iter());
-    let result = Mutex::new(Ok(()));
-    let work = || {
-        loop {
-            let next = queue.lock().next();
-            let Some(log) = next else { break };
-            if let Err(error) = log.close(sync) {
-                *result.lock() = Err(error);
+    /// Visits the current logs in a directory, with those that were opened separately.
+    fn visit_logs(&self, directory: &Arc<LogDirectory>, mut visit: impl FnMut(&TopicPartition, &Arc<Log>)) {
+        self.visit_replicas(directory, |name, replica| visit(name, &replica.log));
+        for (name, separate) in &self.contents.read().separate {
+            if Arc::ptr_eq(&separate.directory, directory) {
+                visit(name, &separate.log);
             }
         }
-    };
-    if threads <= 1 {
-        work();
-    } else {
-        std::thread::scope(|scope| (0..threads).for_each(|_| drop(scope.spawn(work))));
     }
-    result.into_inner()
 }

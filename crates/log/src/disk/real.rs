@@ -1,12 +1,13 @@
 //! The real disk: one system call a method.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, IoSlice, IoSliceMut};
 use std::num::NonZeroU64;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt};
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 use parking_lot::Mutex;
@@ -28,7 +29,11 @@ const VOLUME_SYNC_SINCE: (u32, u32) = (5, 8);
 /// The files that this process has locked, by device and inode. The system's lock is the process's, not the
 /// part's that took it, and closing the file anywhere in the process releases it: so one that is locked must
 /// not even be opened.
-static LOCKED: Mutex<BTreeSet<(u64, u64)>> = Mutex::new(BTreeSet::new());
+static LOCKED: Mutex<BTreeMap<(u64, u64), LockedFolder>> = Mutex::new(BTreeMap::new());
+
+/// The folder of a locked file, open since the lock was taken. A sync of the volume through this descriptor
+/// reports every write that failed since then, even if another process has seen the error already.
+type LockedFolder = (PathBuf, Arc<fs::File>);
 
 /// The machine's file system.
 #[derive(Clone, Copy, Debug, Default)]
@@ -87,7 +92,11 @@ impl Disk for RealDisk {
     }
 
     fn sync_volume(&self, path: &Path) -> io::Result<()> {
-        Ok(rustix::fs::syncfs(fs::File::open(path)?)?)
+        let held = LOCKED.lock().values().find(|(folder, _)| folder == path).map(|(_, file)| file.clone());
+        match held {
+            Some(folder) => Ok(rustix::fs::syncfs(folder)?),
+            None => Ok(rustix::fs::syncfs(fs::File::open(path)?)?),
+        }
     }
 
     fn syncs_volumes(&self) -> bool {
@@ -99,7 +108,7 @@ impl Disk for RealDisk {
     /// one process.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>> {
         let mut locked = LOCKED.lock();
-        if fs::metadata(path).is_ok_and(|found| locked.contains(&(found.dev(), found.ino()))) {
+        if fs::metadata(path).is_ok_and(|found| locked.contains_key(&(found.dev(), found.ino()))) {
             return Err(io::ErrorKind::WouldBlock.into());
         }
         let file = fs::OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
@@ -109,7 +118,9 @@ impl Disk for RealDisk {
             Err(e) => return Err(e.into()),
         }
         let found = file.metadata()?;
-        locked.insert((found.dev(), found.ino()));
+        let folder = path.with_file_name(".");
+        let opened = Arc::new(fs::File::open(&folder)?);
+        locked.insert((found.dev(), found.ino()), (folder, opened));
         Ok(Box::new(RealLock { file: Some(file), id: (found.dev(), found.ino()) }))
     }
 

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use parking_lot::{Condvar, Mutex};
 
 use super::Log;
+use crate::bounds::SCAN_BYTES;
 use crate::error::StorageError;
 use crate::segment::Segment;
 
@@ -141,13 +142,17 @@ impl Log {
         if is_changed {
             self.active().finish(&mut state.appender)?;
         }
-        state.snapshots.take(&self.home, &state.producers)?;
+        // Among many logs, a tiny one without producers gets no snapshot: its batches are read as quickly.
+        if sync || state.producers.len() > 0 || self.size() > SCAN_BYTES as u64 {
+            state.snapshots.take(&self.home, &state.producers)?;
+        }
         let has_unsynced = is_changed || state.snapshots.has_unsynced();
         drop(guard);
         let end_offset = self.log_end_offset();
         if sync && (has_unsynced || self.recovery_point() < end_offset) {
             self.sync_range(self.recovery_point(), end_offset).map_err(|e| self.failed(e))?;
-        } else {
+        } else if !self.epochs.read().is_saved_below(end_offset) {
+            // Epochs without records are not worth a write: the next start drops them.
             self.save_epochs(sync)?;
         }
         exclusion.set_recovery_point(end_offset);

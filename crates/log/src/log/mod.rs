@@ -25,6 +25,7 @@ mod read;
 mod recover;
 mod retention;
 mod snapshots;
+mod summary;
 mod tier;
 mod truncate;
 
@@ -240,6 +241,12 @@ impl Log {
     /// Bytes of all segments.
     pub fn size(&self) -> u64 {
         self.segments.load().iter().map(|segment| segment.size()).sum()
+    }
+
+    /// The log start as its checkpoint needs it: `None` if the first segment's name says it.
+    pub(crate) fn log_start_to_checkpoint(&self) -> Option<i64> {
+        let base_offset = self.segments.load()[0].base_offset();
+        Some(self.log_start_offset()).filter(|start| *start != base_offset)
     }
 
     /// The base offsets of the segments.

@@ -20,6 +20,7 @@ use crate::error::StorageError;
 use crate::files::Home;
 use crate::names::{CLEANED_SUFFIX, DELETED_SUFFIX, FileKind, SWAP_SUFFIX, file_name, parse_file_name};
 use crate::open_files::OpenFiles;
+use crate::producers::ProducerStates;
 use crate::segment::{Appender, Segment};
 
 /// What is known of a partition before its folder is opened.
@@ -88,6 +89,14 @@ impl fmt::Display for RecoveryReport {
     }
 }
 
+/// The state of a log as its folder or its summary has it.
+pub(super) struct Opened {
+    pub(super) segments: Segments,
+    pub(super) producers: ProducerStates,
+    pub(super) snapshots: Snapshots,
+    pub(super) epochs: Option<LeaderEpochs>,
+}
+
 impl Log {
     /// Opens the log in an existing folder. After an unclean stop, batches from the recovery point on are
     /// verified, the log is cut at the first bad one, and indexes, producer state and leader epochs are made
@@ -118,6 +127,31 @@ impl Log {
         if !opening.was_clean {
             snapshots.unsynced_from(opening.recovery_point);
         }
+        let log = Self::assemble(home, opening, Opened { segments, producers, snapshots, epochs }, &report);
+        Ok((log, report))
+    }
+
+    /// Returns the empty log of a folder that was just made.
+    pub(crate) fn in_new_folder(disk: Arc<dyn Disk>, files: Arc<OpenFiles>, opening: LogOpening) -> Self {
+        let home = Home::new(disk, files, opening.dir.clone());
+        home.topic_id_changed();
+        home.folder_changed();
+        let opened = Opened {
+            segments: vec![Arc::new(Segment::empty(&home, opening.log_start_offset))],
+            producers: ProducerStates::starting_at(opening.log_start_offset),
+            snapshots: Snapshots::default(),
+            epochs: None,
+        };
+        Self::assemble(home, opening, opened, &RecoveryReport::default())
+    }
+
+    pub(super) fn assemble(
+        home: Arc<Home>,
+        opening: LogOpening,
+        opened: Opened,
+        report: &RecoveryReport,
+    ) -> Self {
+        let Opened { segments, producers, snapshots, epochs } = opened;
         let end_offset = producers.end_offset();
         let base_offset = if opening.config.is_tiered { 0 } else { segments[0].base_offset() };
         let log_start_offset = opening.log_start_offset.max(base_offset);
@@ -154,7 +188,7 @@ impl Log {
             is_failed: AtomicBool::new(false),
         };
         log.set_high_watermark(log_start_offset);
-        Ok((log, report))
+        log
     }
 }
 

@@ -123,6 +123,8 @@ impl Log {
         count: usize,
         now_ms: i64,
     ) -> Result<DeletedSegments, StorageError> {
+        // The files of a closed log must stay as its checkpoints and its summary describe them.
+        let count = if state.is_closed { 0 } else { count };
         let mut segments = self.segments.load_full();
         if count > 0 && count == segments.len() {
             self.roll(state, self.log_end_offset(), now_ms)?;
@@ -149,6 +151,9 @@ impl Log {
     pub fn remove_deleted_files(&self, now_ms: i64) -> Result<Option<i64>, StorageError> {
         let due = {
             let mut state = self.lock();
+            if state.deletions.is_empty() {
+                return Ok(None);
+            }
             let (due, later) =
                 std::mem::take(&mut state.deletions).into_iter().partition(|d| d.due_ms <= now_ms);
             state.deletions = later;

@@ -30,6 +30,10 @@ impl Snapshots {
         self.offsets.range(..=up_to).next_back().copied().filter(|offset| *offset > above)
     }
 
+    pub(super) fn offsets(&self) -> Vec<i64> {
+        self.offsets.iter().copied().collect()
+    }
+
     pub(super) fn set_last_offset(&mut self, offset: i64) {
         self.last_offset = offset;
     }
@@ -44,7 +48,10 @@ impl Snapshots {
         let bytes = snapshot::write(states);
         home.on("write", &path, |disk| {
             let file = disk.open(&path, Access::Create)?;
-            file.set_size(0)?;
+            // ext4 writes a truncated file to the device as soon as it is closed.
+            if file.size()? > 0 {
+                file.set_size(0)?;
+            }
             disk::write_all_at(&*file, &mut [IoSlice::new(&bytes)], 0)
         })?;
         home.name_changed();

@@ -128,6 +128,12 @@ impl Segment {
         self.time_index.last()
     }
 
+    /// The largest timestamp without a look-up, for [`Segment::existing`]: it may stand for "unknown".
+    pub(crate) fn max_timestamp_in_memory(&self) -> TimestampOffset {
+        let (timestamp, offset) = self.max_timestamp.load();
+        TimestampOffset { timestamp, offset }
+    }
+
     /// Makes everything durable that readers can see. Index entries that still wait in memory may wait on:
     /// without them recovery only begins a little earlier, and most flushes sync a single file.
     pub(crate) fn sync(&self) -> Result<(), StorageError> {

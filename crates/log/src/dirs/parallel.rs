@@ -1,0 +1,20 @@
+//! Work on all logs of a node, shared among threads.
+
+use parking_lot::Mutex;
+
+/// Maps `items` on up to `threads` threads and keeps their order. One thread means the caller's.
+pub(super) fn in_parallel<T: Sync, R: Send>(
+    items: &[T],
+    threads: usize,
+    map: impl Fn(&T) -> R + Sync,
+) -> Vec<R> {
+    if threads <= 1 {
+        return items.iter().map(map).collect();
+    }
+    let mut results: Vec<Option<R>> = items.iter().map(|_| None).collect();
+    let queue = Mutex::new(items.iter().zip(&mut results));
+    let next = || queue.lock().next();
+    let work = || std::iter::from_fn(next).for_each(|(item, result)| *result = Some(map(item)));
+    std::thread::scope(|scope| (0..threads).for_each(|_| drop(scope.spawn(work))));
+    results.into_iter().flatten().collect()
+}

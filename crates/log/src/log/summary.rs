@@ -1,0 +1,126 @@
+//! The summary of a closed log: all that opening would read from its folder, in about a hundred bytes.
+//!
+//! A summary is only a cache. It counts while the folder and the last segment have the modification times and
+//! the size that they had at the stop; otherwise the log is opened from its files.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use klamm_protocol::{DecodeError, EncodeError, Reader, Writer};
+
+use super::open::Opened;
+use super::snapshots::Snapshots;
+use super::{Log, LogOpening, RecoveryReport, Segments, State};
+use crate::bounds::SUMMARY_PRODUCERS_MAX;
+use crate::disk::Disk;
+use crate::epochs::{EpochStart, LeaderEpochs};
+use crate::files::Home;
+use crate::index::TimestampOffset;
+use crate::names::{FileKind, file_name, parse_file_name};
+use crate::open_files::OpenFiles;
+use crate::producers::{ProducerStates, read_snapshot, snapshot};
+use crate::segment::Segment;
+
+/// The modification times of a log's folder and of its last segment.
+type Stamp = (i64, i64);
+
+/// The modification time of a segment that has no file yet.
+const NO_FILE: i64 = -1;
+
+impl Log {
+    /// Appends the summary of this log, which is closed and durable. `None` if the next start has work to do
+    /// in the folder, or the folder cannot be read.
+    pub(crate) fn summarize(&self, out: &mut Writer) -> Option<()> {
+        let mut state = self.lock();
+        let (segments, last) = (self.segments.load(), self.active());
+        state.snapshots.remove_strays(&self.home, &self.segment_base_offsets()).ok()?;
+        let (folder_ms, segment_ms) = stamp(&self.home, &last)?;
+        let is_plain = state.producers.len() <= SUMMARY_PRODUCERS_MAX
+            && last.end().0 == self.log_end_offset()
+            && is_tidy(&self.home, &segments);
+        if !is_plain {
+            return None;
+        }
+        out.varlong(folder_ms);
+        out.varlong(segment_ms);
+        self.write_state(&state, out).ok()
+    }
+
+    fn write_state(&self, state: &State, out: &mut Writer) -> Result<(), EncodeError> {
+        out.array(true, &self.segments.load(), |out, segment| {
+            let ((next_offset, size), largest) = (segment.end(), segment.max_timestamp_in_memory());
+            for field in [segment.base_offset(), next_offset, size as i64, largest.timestamp, largest.offset]
+            {
+                out.varlong(field);
+            }
+            Ok(())
+        })?;
+        out.array(true, self.epochs.read().entries(), |out, entry| {
+            out.varint(entry.epoch);
+            out.varlong(entry.start_offset);
+            Ok(())
+        })?;
+        out.fixed_array(true, &state.snapshots.offsets())?;
+        out.bytes(true, &snapshot::write(&state.producers))
+    }
+
+    /// Opens a log without reading its files. `None` if the folder has changed since the summary was made.
+    pub(crate) fn from_summary(
+        disk: Arc<dyn Disk>,
+        files: Arc<OpenFiles>,
+        opening: LogOpening,
+        summary: &mut Reader<'_>,
+    ) -> Option<Self> {
+        let home = Home::new(disk, files, opening.dir.clone());
+        let expected = (summary.varlong().ok()?, summary.varlong().ok()?);
+        let mut segments = summary.array(true, |r| read_segment(&home, r)).ok()?;
+        let last = segments.last_mut()?;
+        let end_offset = last.end().0;
+        if stamp(&home, last)? != expected || end_offset < opening.log_start_offset {
+            return None;
+        }
+        if expected.1 == NO_FILE {
+            *last = Arc::new(Segment::empty(&home, last.base_offset()));
+        }
+        let epochs =
+            summary.array(true, |r| Ok(EpochStart { epoch: r.varint()?, start_offset: r.varlong()? }));
+        let epochs = Some(LeaderEpochs::saved_below(end_offset, epochs.ok()?));
+        let mut snapshots = Snapshots::new(summary.fixed_array::<i64>(true).ok()?.into_iter().collect());
+        snapshots.set_last_offset(snapshots.latest_in(-1, end_offset).unwrap_or(opening.log_start_offset));
+        let producers = read_snapshot(&summary.bytes(true).ok()?).ok()?;
+        let expired_before_ms = opening.now_ms.saturating_sub(opening.config.producer_id_expiration_ms);
+        let producers = ProducerStates::from_snapshot(end_offset, producers, expired_before_ms);
+        let opened = Opened { segments, producers, snapshots, epochs };
+        Some(Self::assemble(home, opening, opened, &RecoveryReport::default()))
+    }
+}
+
+fn read_segment(home: &Arc<Home>, r: &mut Reader<'_>) -> Result<Arc<Segment>, DecodeError> {
+    let (base_offset, end) = (r.varlong()?, (r.varlong()?, r.varlong()? as u64));
+    let largest = TimestampOffset { timestamp: r.varlong()?, offset: r.varlong()? };
+    Ok(Arc::new(Segment::existing(home, base_offset, end, Some(largest))))
+}
+
+/// `None` if the file of the last segment does not have the segment's size.
+fn stamp(home: &Home, last: &Segment) -> Option<Stamp> {
+    let folder = home.disk().metadata(&home.path()).ok()?;
+    let (size, modified_ms) =
+        match home.disk().metadata(&home.join(&file_name(last.base_offset(), FileKind::Log))) {
+            Ok(file) => (file.size, file.modified_ms),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => (0, NO_FILE),
+            Err(_) => return None,
+        };
+    (size == last.size()).then_some((folder.modified_ms, modified_ms))
+}
+
+/// Whether all segments with records have their log file and index, and no file is left of a deletion or a
+/// compaction.
+fn is_tidy(home: &Home, segments: &Segments) -> bool {
+    let Ok(entries) = home.disk().list(&home.path()) else { return false };
+    let files: BTreeSet<_> = entries.iter().filter_map(|entry| parse_file_name(&entry.name)).collect();
+    let is_whole = |segment: &Arc<Segment>| {
+        let has = |kind| files.contains(&(segment.base_offset(), kind, ""));
+        segment.size() == 0 || has(FileKind::Log) && has(FileKind::OffsetIndex)
+    };
+    files.iter().all(|(_, _, suffix)| suffix.is_empty()) && segments.iter().all(is_whole)
+}
