@@ -19,6 +19,12 @@ pub const CHECKPOINT_BYTES_MAX: u64 = 256 << 20;
 /// are synced together, and unchanged high watermarks are not written again.
 pub const MANY_LOGS: usize = 256;
 
+/// A segment of this size or more has disk blocks reserved ahead of its end: an eighth of its size.
+pub(crate) const RESERVING_SEGMENT_BYTES_MIN: u64 = 2 << 20;
+
+/// The most bytes that are reserved ahead of a segment's end.
+pub(crate) const RESERVED_BYTES_MAX: u64 = 8 << 20;
+
 /// Producers in a log's summary. A log with more is opened from its files.
 pub(crate) const SUMMARY_PRODUCERS_MAX: usize = 256;
 

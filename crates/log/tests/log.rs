@@ -724,3 +724,18 @@ fn a_read_looks_at_what_it_says_beforehand() {
     assert!(log.bytes_to_read(offset, 35_000, hint).unwrap().is_none());
     assert!(log.bytes_to_read(offset, 35_000, None).unwrap().is_none());
 }
+
+#[test]
+fn reserved_blocks_never_show_in_the_length_and_are_freed_by_the_close() {
+    use std::os::unix::fs::MetadataExt;
+    let folder = tempfile::tempdir().unwrap();
+    let (log, _) = support::open_real(opening(folder.path()));
+    let file = || std::fs::metadata(folder.path().join("00000000000000000000.log")).unwrap();
+    let batches = [batch(0, &[&"v".repeat(1 << 20)])];
+    for _ in 0..4 {
+        log.append_as_leader(&batches, LeaderAppend::client(0, 0)).unwrap();
+        assert_eq!(file().len(), log.size());
+    }
+    log.close(true).unwrap();
+    assert!(file().blocks() * 512 < log.size() + (256 << 10), "{:?}", file());
+}

@@ -100,6 +100,10 @@ pub trait File: Send + Sync + fmt::Debug {
     /// Has the device begin to read the range into memory, as far as it takes hints, without waiting for it.
     fn prefetch(&self, _position: u64, _length: usize) {}
 
+    /// Reserves blocks for a range that is about to be appended, if that makes appends cheaper. Length and
+    /// content stay as they are; [`set_size`](Self::set_size) frees the blocks behind the end.
+    fn reserve(&self, _position: u64, _length: u64) {}
+
     /// The descriptor, for `sendfile`; none on a simulated disk.
     fn descriptor(&self) -> Option<BorrowedFd<'_>>;
 }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 use parking_lot::Mutex;
-use rustix::fs::{Advice, FlockOperation};
+use rustix::fs::{Advice, FallocateFlags, FlockOperation};
 use rustix::io::ReadWriteFlags;
 
 use super::{Access, Disk, Entry, File, Lock, Metadata, Space};
@@ -172,6 +172,16 @@ impl File for RealFile {
     fn prefetch(&self, position: u64, length: usize) {
         // Only a hint: whoever reads waits for what was not begun.
         let _ = rustix::fs::fadvise(&self.0, position, NonZeroU64::new(length as u64), Advice::WillNeed);
+    }
+
+    /// Only on ext4, which otherwise accounts for every appended block by itself, and never from the last
+    /// tenth of a volume. XFS reserves ahead by itself, and Btrfs would stop compressing.
+    fn reserve(&self, position: u64, length: u64) {
+        const EXT4: rustix::fs::FsWord = 0xef53;
+        if rustix::fs::fstatfs(&self.0).is_ok_and(|it| it.f_type == EXT4 && it.f_bavail > it.f_blocks / 10) {
+            // Only a hint: the append reports a disk that is full or broken.
+            let _ = rustix::fs::fallocate(&self.0, FallocateFlags::KEEP_SIZE, position, length);
+        }
     }
 
     fn descriptor(&self) -> Option<BorrowedFd<'_>> {

@@ -3,6 +3,7 @@
 use std::io::IoSlice;
 
 use super::{Segment, UNKNOWN_TIMESTAMP};
+use crate::bounds::{RESERVED_BYTES_MAX, RESERVING_SEGMENT_BYTES_MIN};
 use crate::config::LogConfig;
 use crate::disk;
 use crate::error::StorageError;
@@ -25,6 +26,8 @@ pub(crate) struct Appender {
     created_ms: i64,
     /// A failed write may have left bytes behind the end.
     has_unclean_tail: bool,
+    /// The position up to which blocks were asked for.
+    reserved_to: u64,
 }
 
 impl Appender {
@@ -34,6 +37,16 @@ impl Appender {
             first_timestamp: None,
             created_ms: now_ms,
             has_unclean_tail: false,
+            reserved_to: 0,
+        }
+    }
+
+    /// Reserves more blocks if another append of `bytes` at `size` would go beyond the reserved ones.
+    fn reserve_ahead(&mut self, file: &dyn disk::File, (size, bytes): (u64, u64), config: &LogConfig) {
+        if size >= RESERVING_SEGMENT_BYTES_MIN && self.reserved_to < (size + bytes).min(config.segment_bytes)
+        {
+            self.reserved_to = (size + (size / 8).min(RESERVED_BYTES_MAX)).min(config.segment_bytes);
+            file.reserve(size, self.reserved_to.saturating_sub(size));
         }
     }
 }
@@ -79,6 +92,7 @@ impl Segment {
         if let Some(last) = batches.last() {
             self.end.store(last.last_offset + 1, position as i64);
         }
+        appender.reserve_ahead(&*file, (position, position - start), config);
         Ok(())
     }
 
@@ -149,7 +163,8 @@ impl Segment {
             let largest = self.max_timestamp()?;
             self.time_index.append(largest)?;
         }
-        if appender.has_unclean_tail {
+        // This also frees reserved blocks, including those from before a crash.
+        if appender.has_unclean_tail || self.size() >= RESERVING_SEGMENT_BYTES_MIN {
             self.log.set_size(self.size())?;
             appender.has_unclean_tail = false;
         }
