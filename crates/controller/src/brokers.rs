@@ -2,7 +2,7 @@
 
 use klamm_metadata::cluster::BrokerRegistration;
 use klamm_metadata::partition::NO_LEADER;
-use klamm_metadata::{MetadataRecord, MetadataVersion, TopicIdPartition, directory_id};
+use klamm_metadata::{MetadataRecord, MetadataVersion, Topic, TopicIdPartition, directory_id};
 use klamm_protocol::messages::broker_registration_request::{Feature, Listener};
 use klamm_protocol::messages::register_broker_record::{BrokerEndpoint, BrokerFeature};
 use klamm_protocol::messages::{
@@ -12,7 +12,7 @@ use klamm_protocol::messages::{
 };
 use klamm_protocol::{ErrorCode, Uuid};
 
-use crate::partition_change::{Election, PartitionChange};
+use crate::partition_change::{ChangeRules, Election, PartitionChange};
 use crate::refusal::Refusal;
 use crate::state::{Controller, Decision, Step};
 
@@ -287,7 +287,7 @@ impl Controller {
     /// Unfences the broker, then gives it the partitions without leader that it can lead.
     fn unfence(&self, broker: &BrokerRegistration, records: &mut Records) {
         records.push(registration_change(broker, |change| change.fenced = UNFENCE));
-        let leaderless = self.index.leaderless().clone();
+        let leaderless = self.index.leaderless().iter();
         self.change_partitions(BrokerEvent::Returns(broker.id), leaderless, records);
     }
 
@@ -408,8 +408,28 @@ impl Controller {
         partitions: impl IntoIterator<Item = TopicIdPartition>,
         records: &mut Records,
     ) {
-        for id in partitions {
-            let Some(topic) = self.image.topics.by_id(id.topic_id) else { continue };
+        let partitions: Vec<_> = partitions.into_iter().collect();
+        records.reserve(partitions.len() + 1);
+        for of_topic in partitions.chunk_by(|one, next| one.topic_id == next.topic_id) {
+            if let Some(topic) = self.image.topics.by_id(of_topic[0].topic_id) {
+                self.with_rules(topic, &|_| false, |rules| {
+                    self.change_topic(event, (topic, rules), of_topic, records)
+                });
+            }
+        }
+        debug_assert!(records.iter().all(|record| !names_no_leader_twice(record)));
+    }
+
+    /// The same within one topic, whose settings are looked up once.
+    fn change_topic(
+        &self,
+        event: BrokerEvent,
+        (topic, rules): (&Topic, &ChangeRules<'_>),
+        partitions: &[TopicIdPartition],
+        records: &mut Records,
+    ) {
+        let may_be_unclean = self.unclean_election_enabled(topic);
+        for &id in partitions {
             let Some(partition) = topic.partition(id.partition) else { continue };
             let is_active = |broker| match event {
                 BrokerEvent::Leaves(gone) | BrokerEvent::CrashedUnclean(gone) if broker == gone => false,
@@ -417,24 +437,21 @@ impl Controller {
                 _ => self.is_active(broker),
             };
             let is_acceptable = |broker| self.may_lead(partition, broker, is_active(broker));
-            let record = self.with_rules(topic, &is_acceptable, |rules| {
-                let mut change = PartitionChange::of(partition, rules);
-                if self.unclean_election_enabled(topic) {
-                    change.election = Election::Unclean;
+            let rules = ChangeRules { is_acceptable_leader: &is_acceptable, ..*rules };
+            let mut change = PartitionChange::of(partition, &rules);
+            if may_be_unclean {
+                change.election = Election::Unclean;
+            }
+            match event {
+                BrokerEvent::Leaves(gone) => change.isr.retain(|&broker| broker != gone),
+                BrokerEvent::CrashedUnclean(gone) => {
+                    change.isr.retain(|&broker| broker != gone);
+                    change.unclean_shutdown = Some(gone);
                 }
-                match event {
-                    BrokerEvent::Leaves(gone) => change.isr.retain(|&broker| broker != gone),
-                    BrokerEvent::CrashedUnclean(gone) => {
-                        change.isr.retain(|&broker| broker != gone);
-                        change.unclean_shutdown = Some(gone);
-                    }
-                    BrokerEvent::Returns(_) => {}
-                }
-                change.record(id)
-            });
-            records.extend(record.map(MetadataRecord::PartitionChange));
+                BrokerEvent::Returns(_) => {}
+            }
+            records.extend(change.record(id).map(MetadataRecord::PartitionChange));
         }
-        debug_assert!(records.iter().all(|record| !names_no_leader_twice(record)));
     }
 }
 

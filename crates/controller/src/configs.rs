@@ -340,7 +340,7 @@ impl Controller {
         });
         let topics: Vec<String> = topics.collect();
         let kept: Vec<_> =
-            self.index.leaderless().iter().filter_map(|&id| self.kept_elr(id, &topics)).collect();
+            self.index.leaderless().iter().filter_map(|id| self.kept_elr(id, &topics)).collect();
         let clear = |topic: String| MetadataRecord::ClearElr(ClearElrRecord { topic_name: topic.into() });
         topics.into_iter().map(clear).chain(kept).collect()
     }

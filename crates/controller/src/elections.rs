@@ -122,7 +122,7 @@ impl Controller {
     /// `auto.leader.rebalance.enable` asks for it now and then. The response says whether there may be more.
     pub fn balance_leaders(&self) -> Decision<bool> {
         let imbalanced = self.index.imbalanced();
-        let elections = imbalanced.iter().filter_map(|&id| {
+        let elections = imbalanced.iter().filter_map(|id| {
             let topic = self.image.topics.by_id(id.topic_id)?;
             self.election_record(topic, id, topic.partition(id.partition)?, Election::Preferred)
         });
@@ -133,7 +133,7 @@ impl Controller {
     /// there may be more.
     pub fn elect_unclean_leaders(&self) -> Decision<bool> {
         let leaderless = self.index.leaderless();
-        let elections = leaderless.iter().filter_map(|&id| {
+        let elections = leaderless.iter().filter_map(|id| {
             let topic = self.image.topics.by_id(id.topic_id)?;
             let allowed = self.unclean_election_enabled(topic);
             let partition = topic.partition(id.partition).filter(|_| allowed)?;

@@ -1,24 +1,24 @@
 //! Which partitions a broker or a directory is concerned with, so that no decision has to look at all of
 //! them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use klamm_metadata::partition::Partition;
 use klamm_metadata::{MetadataImage, TopicIdPartition, directory_id};
 use klamm_protocol::Uuid;
 
-type Partitions = BTreeSet<TopicIdPartition>;
+use crate::partition_set::PartitionSet;
 
 /// Follows from the topics alone; kept beside them as they change.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct PartitionIndex {
-    in_sync: BTreeMap<i32, Partitions>,
-    eligible: BTreeMap<i32, Partitions>,
-    led: BTreeMap<i32, Partitions>,
-    in_directory: BTreeMap<Uuid, Partitions>,
-    leaderless: Partitions,
-    imbalanced: Partitions,
-    reassigning: Partitions,
+    in_sync: BTreeMap<i32, PartitionSet>,
+    eligible: BTreeMap<i32, PartitionSet>,
+    led: BTreeMap<i32, PartitionSet>,
+    in_directory: BTreeMap<Uuid, PartitionSet>,
+    leaderless: PartitionSet,
+    imbalanced: PartitionSet,
+    reassigning: PartitionSet,
 }
 
 impl PartitionIndex {
@@ -35,27 +35,38 @@ impl PartitionIndex {
 
     /// Accounts for one partition that was created, changed or removed.
     pub(crate) fn update(&mut self, id: TopicIdPartition, old: Option<&Partition>, new: Option<&Partition>) {
-        if let Some(old) = old {
-            self.change(id, old, remove);
+        let both = [old, new];
+        move_between(&mut self.in_sync, id, both, |it| it.isr.iter().copied());
+        move_between(&mut self.eligible, id, both, |it| it.elr.iter().copied());
+        move_between(&mut self.led, id, both, |it| it.has_leader().then_some(it.leader).into_iter());
+        if old.map(|it| &it.directories) != new.map(|it| &it.directories) {
+            move_between(&mut self.in_directory, id, both, |it| {
+                it.directories.iter().copied().filter(|directory| !directory_id::is_reserved(*directory))
+            });
         }
-        if let Some(new) = new {
-            self.change(id, new, insert);
-        }
+        let mark = |set: &mut PartitionSet, holds: fn(&Partition) -> bool| {
+            if old.is_some_and(holds) != new.is_some_and(holds) {
+                set.set(id, new.is_some_and(holds));
+            }
+        };
+        mark(&mut self.leaderless, |it| !it.has_leader());
+        mark(&mut self.imbalanced, |it| !it.has_preferred_leader());
+        mark(&mut self.reassigning, Partition::is_reassigning);
     }
 
     /// Partitions with the broker in their ISR.
-    pub(crate) fn in_sync(&self, broker_id: i32) -> Partitions {
-        self.in_sync.get(&broker_id).cloned().unwrap_or_default()
+    pub(crate) fn in_sync(&self, broker_id: i32) -> impl Iterator<Item = TopicIdPartition> + '_ {
+        self.in_sync.get(&broker_id).into_iter().flat_map(PartitionSet::iter)
     }
 
     /// Partitions with the broker among their eligible leader replicas.
-    pub(crate) fn eligible(&self, broker_id: i32) -> Partitions {
-        self.eligible.get(&broker_id).cloned().unwrap_or_default()
+    pub(crate) fn eligible(&self, broker_id: i32) -> impl Iterator<Item = TopicIdPartition> + '_ {
+        self.eligible.get(&broker_id).into_iter().flat_map(PartitionSet::iter)
     }
 
     /// Partitions that keep a replica in the directory.
-    pub(crate) fn in_directory(&self, directory: Uuid) -> Partitions {
-        self.in_directory.get(&directory).cloned().unwrap_or_default()
+    pub(crate) fn in_directory(&self, directory: Uuid) -> impl Iterator<Item = TopicIdPartition> + '_ {
+        self.in_directory.get(&directory).into_iter().flat_map(PartitionSet::iter)
     }
 
     /// Whether the broker leads any partition.
@@ -64,69 +75,36 @@ impl PartitionIndex {
     }
 
     /// Partitions that nobody leads.
-    pub(crate) fn leaderless(&self) -> &Partitions {
+    pub(crate) fn leaderless(&self) -> &PartitionSet {
         &self.leaderless
     }
 
     /// Partitions whose leader is not their first replica.
-    pub(crate) fn imbalanced(&self) -> &Partitions {
+    pub(crate) fn imbalanced(&self) -> &PartitionSet {
         &self.imbalanced
     }
 
     /// Partitions whose replicas are being changed.
-    pub(crate) fn reassigning(&self) -> &Partitions {
+    pub(crate) fn reassigning(&self) -> &PartitionSet {
         &self.reassigning
     }
-
-    fn change(
-        &mut self,
-        id: TopicIdPartition,
-        partition: &Partition,
-        apply: fn(&mut Partitions, TopicIdPartition),
-    ) {
-        let each = |map: &mut BTreeMap<i32, Partitions>, brokers: &[i32]| {
-            for &broker in brokers {
-                change_entry(map, broker, id, apply);
-            }
-        };
-        each(&mut self.in_sync, &partition.isr);
-        each(&mut self.eligible, &partition.elr);
-        for &directory in &partition.directories {
-            if !directory_id::is_reserved(directory) {
-                change_entry(&mut self.in_directory, directory, id, apply);
-            }
-        }
-        if partition.has_leader() {
-            change_entry(&mut self.led, partition.leader, id, apply);
-        } else {
-            apply(&mut self.leaderless, id);
-        }
-        if !partition.has_preferred_leader() {
-            apply(&mut self.imbalanced, id);
-        }
-        if partition.is_reassigning() {
-            apply(&mut self.reassigning, id);
-        }
-    }
 }
 
-fn insert(set: &mut Partitions, id: TopicIdPartition) {
-    set.insert(id);
-}
-
-fn remove(set: &mut Partitions, id: TopicIdPartition) {
-    set.remove(&id);
-}
-
-fn change_entry<K: Ord + Copy>(
-    map: &mut BTreeMap<K, Partitions>,
-    key: K,
+/// Moves a partition from the sets of its old keys to those of its new ones. Keys that stay cost nothing.
+fn move_between<'p, K: Ord + Copy, Keys: Iterator<Item = K>>(
+    sets: &mut BTreeMap<K, PartitionSet>,
     id: TopicIdPartition,
-    apply: fn(&mut Partitions, TopicIdPartition),
+    [old, new]: [Option<&'p Partition>; 2],
+    keys: impl Fn(&'p Partition) -> Keys,
 ) {
-    let set = map.entry(key).or_default();
-    apply(set, id);
-    if set.is_empty() {
-        map.remove(&key);
+    for (one, other, is_member) in [(old, new, false), (new, old, true)] {
+        let differs = |key: &K| other.is_none_or(|other| keys(other).all(|kept| kept != *key));
+        for key in one.into_iter().flat_map(&keys).filter(differs) {
+            let set = sets.entry(key).or_default();
+            set.set(id, is_member);
+            if set.is_empty() {
+                sets.remove(&key);
+            }
+        }
     }
 }

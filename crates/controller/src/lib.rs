@@ -35,6 +35,7 @@ mod index;
 mod mirror_states;
 mod mutation_quota;
 mod partition_change;
+mod partition_set;
 mod placement;
 mod producer_ids;
 mod reassignments;

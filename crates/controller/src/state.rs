@@ -6,7 +6,9 @@ use std::sync::Arc;
 use klamm_metadata::cluster::BrokerRegistration;
 use klamm_metadata::features::VersionRange;
 use klamm_metadata::partition::Partition;
-use klamm_metadata::{ApplyError, MetadataDelta, MetadataImage, MetadataRecord, Topic, TopicIdPartition};
+use klamm_metadata::{
+    ApplyError, MetadataDelta, MetadataImage, MetadataRecord, Topic, TopicIdPartition, record_runs,
+};
 use klamm_protocol::{ErrorCode, Uuid};
 
 use crate::configs::ConfigRules;
@@ -146,13 +148,31 @@ impl Controller {
     /// Applies a record. An error leaves the state as it was; the log then holds what this software cannot
     /// follow, and the node has to stop.
     pub fn apply(&mut self, appended: Appended, record: &MetadataRecord<'_>) -> Result<(), ApplyError> {
+        self.apply_run(appended, std::slice::from_ref(record))
+    }
+
+    /// Applies the records of a batch, of which the first is at `appended.offset`. After an error the
+    /// controller must be dropped.
+    pub fn apply_all(
+        &mut self,
+        mut appended: Appended,
+        records: &[MetadataRecord<'_>],
+    ) -> Result<(), ApplyError> {
+        for run in record_runs(records) {
+            self.apply_run(appended, run)?;
+            appended.offset += run.len() as i64;
+        }
+        Ok(())
+    }
+
+    fn apply_run(&mut self, appended: Appended, run: &[MetadataRecord<'_>]) -> Result<(), ApplyError> {
         let before = self.image.clone();
         let mut delta = MetadataDelta::default();
-        self.image.replay(record, &mut delta)?;
-        self.image.provenance.last_offset = appended.offset;
+        self.image.replay_all(run, &mut delta)?;
+        self.image.provenance.last_offset = appended.offset + run.len() as i64 - 1;
         self.image.provenance.last_timestamp_ms = appended.timestamp_ms;
         self.follow_topics(&before, &delta);
-        self.follow_brokers(&before, &delta, appended, record);
+        self.follow_brokers(&before, &delta, appended, &run[0]);
         Ok(())
     }
 
@@ -257,9 +277,13 @@ impl Controller {
         }
         let created = delta.created_topics.iter().filter_map(|&id| self.image.topics.by_id(id).cloned());
         created.collect::<Vec<_>>().iter().for_each(|topic| self.index_name(topic));
-        for &id in &delta.changed_partitions {
-            let (old, new) = (before.topics.partition(id), self.image.topics.partition(id));
-            self.index.update(id, old.map(AsRef::as_ref), new.map(AsRef::as_ref));
+        let changed: Vec<_> = delta.changed_partitions.iter().copied().collect();
+        for of_topic in changed.chunk_by(|one, next| one.topic_id == next.topic_id) {
+            let topics = [before, &self.image].map(|image| image.topics.by_id(of_topic[0].topic_id));
+            for &id in of_topic {
+                let [old, new] = topics.map(|topic| Some(&**topic?.partition(id.partition)?));
+                self.index.update(id, old, new);
+            }
         }
     }
 

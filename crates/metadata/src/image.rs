@@ -5,8 +5,6 @@
 //! they take the next.
 
 use klamm_protocol::Uuid;
-use klamm_protocol::messages::partition_change_record::PartitionChangeRecord;
-use klamm_protocol::messages::partition_record::PartitionRecord;
 use klamm_protocol::metadata_record::MetadataRecord;
 use thiserror::Error;
 
@@ -16,6 +14,7 @@ use crate::delta::MetadataDelta;
 use crate::features::{FeatureError, FinalizedFeatures};
 use crate::metadata_version::MetadataVersion;
 use crate::partition::{Partition, PartitionError};
+use crate::partition_update::PartitionUpdate;
 use crate::security::{
     AclsImage, ClientQuotasImage, DelegationTokensImage, QuotaEntity, ScramImage, ScramKey,
 };
@@ -106,11 +105,35 @@ impl MetadataImage {
     ) -> Result<(Self, MetadataDelta), ApplyError> {
         let mut image = self.clone();
         let mut delta = MetadataDelta::default();
-        for record in records {
-            image.replay(record, &mut delta)?;
-        }
+        image.replay_all(records, &mut delta)?;
         image.provenance = provenance;
         Ok((image, delta))
+    }
+
+    /// Applies records in place and notes in `delta` what they changed. Consecutive records for the
+    /// partitions of one topic copy it only once. After an error, some earlier records may be applied.
+    pub fn replay_all<'r, 'a: 'r>(
+        &mut self,
+        records: impl IntoIterator<Item = &'r MetadataRecord<'a>>,
+        delta: &mut MetadataDelta,
+    ) -> Result<(), ApplyError> {
+        let mut records = records.into_iter().peekable();
+        while let Some(record) = records.next() {
+            let Some(first) = PartitionUpdate::of(record) else {
+                self.replay(record, delta)?;
+                continue;
+            };
+            let topic_id = first.id().topic_id;
+            let mut topic = Topic::clone(self.topics.by_id(topic_id).ok_or_else(|| first.unknown())?);
+            let of_topic = |record| PartitionUpdate::of(record).filter(|it| it.id().topic_id == topic_id);
+            let rest = std::iter::from_fn(|| of_topic(records.next_if(|next| of_topic(*next).is_some())?));
+            for update in [first].into_iter().chain(rest) {
+                update.apply(&mut topic)?;
+                delta.changed_partitions.insert(update.id());
+            }
+            self.topics.insert(topic);
+        }
+        Ok(())
     }
 
     /// Applies one record in place and notes in `delta` what it changed. After an error the image is as
@@ -124,8 +147,7 @@ impl MetadataImage {
         match record {
             R::Topic(r) => self.replay_topic(&r.name, r.topic_id, delta),
             R::RemoveTopic(r) => return self.replay_remove_topic(r.topic_id, delta),
-            R::Partition(r) => return self.replay_partition(r, delta),
-            R::PartitionChange(r) => return self.replay_partition_change(r, delta),
+            R::Partition(_) | R::PartitionChange(_) => return self.replay_all([record], delta),
             R::ClearElr(r) => return self.replay_clear_elr(&r.topic_name, delta),
             R::Config(r) => {
                 let kind = ConfigResourceType::from_code(r.resource_type);
@@ -200,28 +222,6 @@ impl MetadataImage {
         if !delta.created_topics.remove(&id) {
             delta.deleted_topics.insert(id, topic);
         }
-    }
-
-    fn replay_partition(
-        &mut self,
-        record: &PartitionRecord,
-        delta: &mut MetadataDelta,
-    ) -> Result<(), ApplyError> {
-        let id = TopicIdPartition { topic_id: record.topic_id, partition: record.partition_id };
-        let partition =
-            Partition::from_record(record).map_err(|source| ApplyError::Partition { id, source })?;
-        self.set_partition(id, partition, delta)
-    }
-
-    fn replay_partition_change(
-        &mut self,
-        record: &PartitionChangeRecord,
-        delta: &mut MetadataDelta,
-    ) -> Result<(), ApplyError> {
-        let id = TopicIdPartition { topic_id: record.topic_id, partition: record.partition_id };
-        let old = self.topics.partition(id).ok_or(ApplyError::UnknownPartition(id))?;
-        let partition = old.merge(record).map_err(|source| ApplyError::Partition { id, source })?;
-        self.set_partition(id, partition, delta)
     }
 
     fn replay_clear_elr(&mut self, topic: &str, delta: &mut MetadataDelta) -> Result<(), ApplyError> {

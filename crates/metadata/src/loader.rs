@@ -7,6 +7,7 @@ use klamm_protocol::metadata_record::MetadataRecord;
 
 use crate::delta::MetadataDelta;
 use crate::image::{ApplyError, MetadataImage, Provenance};
+use crate::partition_update::record_runs;
 
 /// An image and what changed since the one published before it.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -51,8 +52,8 @@ impl MetadataLoader {
         provenance: Provenance,
     ) -> Result<Option<Published>, ApplyError> {
         let mut next = self.clone();
-        for record in records {
-            next.replay(record)?;
+        for run in record_runs(records) {
+            next.replay(run)?;
         }
         *self = next;
         if self.in_transaction() {
@@ -63,8 +64,8 @@ impl MetadataLoader {
         Ok(Some(Published { image: self.base.image.clone(), delta }))
     }
 
-    fn replay(&mut self, record: &MetadataRecord<'_>) -> Result<(), ApplyError> {
-        match record {
+    fn replay(&mut self, run: &[MetadataRecord<'_>]) -> Result<(), ApplyError> {
+        match run[0] {
             MetadataRecord::BeginTransaction(_) if self.in_transaction() => {
                 return Err(ApplyError::Transaction("a transaction begins inside another"));
             }
@@ -79,7 +80,7 @@ impl MetadataLoader {
             }
             _ => {
                 let Published { image, delta } = self.transaction.as_mut().unwrap_or(&mut self.base);
-                image.replay(record, delta)?;
+                image.replay_all(run, delta)?;
             }
         }
         Ok(())

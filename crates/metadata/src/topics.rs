@@ -4,6 +4,7 @@
 //! shared [`Topic`]. The names are kept in order beside them, for listings that page by name; that index
 //! moves only when topics come and go.
 
+use std::cmp::Ordering;
 use std::hash::{BuildHasherDefault, DefaultHasher};
 use std::ops::Bound;
 use std::sync::Arc;
@@ -18,12 +19,27 @@ use crate::partition::Partition;
 type HashMap<K, V> = GenericHashMap<K, V, BuildHasherDefault<DefaultHasher>, DefaultSharedPtr>;
 
 /// A partition of a topic, by topic id.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct TopicIdPartition {
     /// The topic.
     pub topic_id: Uuid,
     /// The partition's index in the topic.
     pub partition: i32,
+}
+
+/// By topic id, then by index. Comparing the ids as numbers gives the order of their bytes without a call.
+impl Ord for TopicIdPartition {
+    #[inline]
+    fn cmp(&self, other: &Self) -> Ordering {
+        let key = |id: &Self| (u128::from_be_bytes(id.topic_id.0), id.partition);
+        key(self).cmp(&key(other))
+    }
+}
+
+impl PartialOrd for TopicIdPartition {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
 }
 
 /// A topic and its partitions.

@@ -150,11 +150,9 @@ impl Cluster {
             BatchContents::Metadata(records.to_vec()),
             "the log keeps what was decided"
         );
-        for record in records {
-            let (offset, now_ms) = (self.next_offset, self.now_ms);
-            self.controller.apply(Appended { offset, timestamp_ms: now_ms, now_ms }, record).unwrap();
-            self.next_offset += 1;
-        }
+        let (offset, now_ms) = (self.next_offset, self.now_ms);
+        self.controller.apply_all(Appended { offset, timestamp_ms: now_ms, now_ms }, records).unwrap();
+        self.next_offset += records.len() as i64;
         self.controller.check_invariants();
         let image = self.controller.image();
         let rebuilt = MetadataImage::from_snapshot(&image.to_records(), image.provenance).unwrap();
