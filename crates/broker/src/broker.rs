@@ -32,7 +32,7 @@ use crate::replicas::directory_assignments::DirectoryAssignments;
 use crate::replicas::offline_directories::OfflineDirectories;
 use crate::replicas::partition::HostedTopics;
 use crate::replicas::replica_move::Moves;
-use crate::replicas::replication::{Fetchers, IsrChanges};
+use crate::replicas::replication::{Fetchers, IsrChanges, Parking};
 use crate::replicas::share::SharedPartitions;
 use crate::replicas::throttles::Throttles;
 use crate::security::Security;
@@ -67,6 +67,7 @@ pub(crate) struct Broker {
     pub(crate) peers: Peers,
     pub(crate) controllers: Peers,
     pub(crate) fetch_sessions: Mutex<FetchSessions>,
+    pub(crate) parking: Parking,
     pub(crate) moves: Moves,
     pub(crate) directory_assignments: DirectoryAssignments,
     pub(crate) isr_changes: IsrChanges,

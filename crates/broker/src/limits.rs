@@ -80,6 +80,25 @@ pub(crate) const ISR_CHANGE_RETRY_MS: u64 = 50;
 /// `replica.fetch.backoff.ms`.
 pub(crate) const REPLICA_RETRY_MS_MIN: u64 = 20;
 
+/// The receive buffer that a busy fetcher keeps from one response to the next. A larger one is freed.
+pub(crate) const FETCHER_BUFFER_BYTES_MAX: usize = 16 * 1024 * 1024;
+
+/// From this many partitions on, a follower's fetch session is large: the leader parks its idle partitions,
+/// and the follower does not begin it anew to add one.
+pub(crate) const LARGE_SESSION_PARTITIONS: usize = 64;
+
+/// How long after it has begun to lead a partition a broker keeps the waits of large sessions short.
+pub(crate) const NEW_LEADERSHIP_MS: i64 = 1000;
+
+/// The longest such wait.
+pub(crate) const NEW_LEADERSHIP_WAIT_MS_MAX: u64 = 20;
+
+/// From this many records since the last metadata snapshot on, a stopping node writes one for its next start.
+pub(crate) const STOP_SNAPSHOT_RECORDS_MIN: i64 = 10_000;
+
+/// How long the stop waits for that snapshot. After that the next start replays the records.
+pub(crate) const STOP_SNAPSHOT_MS_MAX: u64 = 10_000;
+
 /// Log files that are kept open, however many the system allows. Beyond the bound the one that was used least
 /// recently is closed.
 pub(crate) const OPEN_FILES_MAX: u64 = 1 << 20;
@@ -96,6 +115,9 @@ pub(crate) const ELECTIONS_PER_STEP_MAX: usize = 1000;
 /// How long a stopping broker waits for the controller's leave when no other broker could take its
 /// leaderships. After that it stops all the same.
 pub(crate) const CONTROLLED_SHUTDOWN_ALONE_MS_MAX: u64 = 400;
+
+/// That wait is a millisecond longer for every so many partitions, since each needs a record.
+pub(crate) const CONTROLLED_SHUTDOWN_PARTITIONS_PER_MS: usize = 50;
 
 /// Bytes of an answer from another node, which are received as they come and not reserved. A larger one ends
 /// the connection.

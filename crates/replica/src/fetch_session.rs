@@ -3,7 +3,11 @@
 //! A client that fetches thousands of partitions names them once. Its session keeps them, in the order in
 //! which they are to be served; later requests carry changes only, and answers carry only partitions with
 //! something new. A partition that yielded records goes to the end of the order, so that none starves.
+//!
+//! The caller may park idle partitions. They stay in the session, but plans leave them out until the caller
+//! unparks them or a request names them.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
@@ -93,6 +97,13 @@ pub struct PartitionAnswer {
     pub is_error: bool,
 }
 
+impl PartitionAnswer {
+    /// Whether the requester has all committed records, and the answer asks nothing of it.
+    pub fn is_idle(&self, wanted: &Wanted) -> bool {
+        self.high_watermark == wanted.fetch_offset && !(self.has_records || self.must_send || self.is_error)
+    }
+}
+
 /// How a request is to be served.
 #[derive(Debug, Clone, PartialEq)]
 pub struct FetchPlan {
@@ -135,6 +146,8 @@ struct Session {
     order: BTreeMap<u64, (PartitionKey, CachedPartition)>,
     positions: HashMap<PartitionKey, u64>,
     next_position: u64,
+    /// Partitions that are not in `order` for now.
+    parked: HashMap<PartitionKey, CachedPartition>,
 }
 
 impl FetchSessions {
@@ -184,6 +197,34 @@ impl FetchSessions {
         }
     }
 
+    /// Whether there is a session with this id.
+    pub fn contains(&self, session_id: i32) -> bool {
+        self.sessions.contains_key(&session_id)
+    }
+
+    /// Leaves partitions out of the session's plans, except those that a later request has changed.
+    pub fn park<'p>(
+        &mut self,
+        session_id: i32,
+        idle: impl IntoIterator<Item = (&'p PartitionKey, &'p Wanted)>,
+    ) {
+        if let Some(session) = self.sessions.get_mut(&session_id) {
+            idle.into_iter().for_each(|(key, wanted)| session.park(key, wanted));
+        }
+    }
+
+    /// Has the session's plans include these partitions again.
+    pub fn unpark(&mut self, session_id: i32, keys: impl IntoIterator<Item = PartitionKey>) {
+        if let Some(session) = self.sessions.get_mut(&session_id) {
+            keys.into_iter().for_each(|key| session.unpark(&key));
+        }
+    }
+
+    /// Frees the sessions that followers have not used for long. Each restart of a follower leaves some.
+    pub fn remove_abandoned_by_followers(&mut self, now_ms: i64) {
+        self.sessions.retain(|_, session| !session.privileged || now_ms - session.used_ms <= EVICTION_MS);
+    }
+
     fn begin_full(&mut self, request: SessionRequest, new_id: u32, now_ms: i64) -> FetchPlan {
         self.sessions.remove(&request.session_id);
         let wants_session = request.session_epoch == INITIAL_EPOCH && !request.partitions.is_empty();
@@ -209,7 +250,7 @@ impl FetchSessions {
             return true;
         }
         let candidates = self.sessions.iter().filter(|(_, session)| session.may_give_way_to(request, now_ms));
-        let victim = candidates.min_by_key(|(id, session)| (session.privileged, session.order.len(), **id));
+        let victim = candidates.min_by_key(|(id, session)| (session.privileged, session.len(), **id));
         let victim = victim.map(|(id, _)| *id);
         victim.is_some_and(|id| self.sessions.remove(&id).is_some())
     }
@@ -232,7 +273,7 @@ impl FetchSessions {
             session.upsert(key, wanted);
         }
         let partitions = session.wanted();
-        if partitions.is_empty() {
+        if session.len() == 0 {
             self.sessions.remove(&session_id);
             return Ok(FetchPlan { kind: PlanKind::Sessionless, partitions });
         }
@@ -251,6 +292,7 @@ impl Session {
             order: BTreeMap::new(),
             positions: HashMap::new(),
             next_position: 0,
+            parked: HashMap::new(),
         };
         for (key, wanted) in &request.partitions {
             session.upsert(key.clone(), *wanted);
@@ -264,8 +306,30 @@ impl Session {
         let idle = now_ms - self.used_ms > EVICTION_MS;
         let outranked = request.privileged && !self.privileged;
         let aged = now_ms - self.created_ms > EVICTION_MS;
-        let worth_less = (self.privileged, self.order.len()) < (request.privileged, request.partitions.len());
+        let worth_less = (self.privileged, self.len()) < (request.privileged, request.partitions.len());
         idle || outranked || (aged && worth_less)
+    }
+
+    fn len(&self) -> usize {
+        self.order.len() + self.parked.len()
+    }
+
+    fn park(&mut self, key: &PartitionKey, wanted: &Wanted) {
+        let Some(&position) = self.positions.get(key) else { return };
+        if let Entry::Occupied(entry) = self.order.entry(position)
+            && entry.get().1.wanted == *wanted
+        {
+            self.positions.remove(key);
+            self.parked.extend([entry.remove()]);
+        }
+    }
+
+    fn unpark(&mut self, key: &PartitionKey) {
+        if !self.parked.is_empty()
+            && let Some((key, cached)) = self.parked.remove_entry(key)
+        {
+            self.append(key, cached);
+        }
     }
 
     fn wanted(&self) -> Vec<(PartitionKey, Wanted)> {
@@ -273,12 +337,14 @@ impl Session {
     }
 
     fn remove(&mut self, key: &PartitionKey) {
+        self.parked.remove(key);
         if let Some(position) = self.positions.remove(key) {
             self.order.remove(&position);
         }
     }
 
     fn upsert(&mut self, key: PartitionKey, wanted: Wanted) {
+        self.unpark(&key);
         let known = self.positions.get(&key).and_then(|position| self.order.get_mut(position));
         if let Some((_, cached)) = known {
             cached.wanted = wanted;
@@ -376,6 +442,27 @@ mod tests {
         assert_eq!((plan.session_id(), order(&plan)), (0, vec![(0, 5)]));
         assert_eq!(sessions.finish(&plan, &[answer(5, false)]), [true]);
         assert!(sessions.is_empty());
+    }
+
+    #[test]
+    fn parked_partitions_return_when_they_are_unparked_or_named() {
+        let mut sessions = FetchSessions::new(10);
+        let full = sessions.begin(request(0, 0, &[(0, 1), (1, 1), (2, 1)]), 77, 0).unwrap();
+        sessions.finish(&full, &[answer(1, false); 3]);
+        let all = || full.partitions.iter().map(|(key, wanted)| (key, wanted));
+        sessions.park(77, all());
+        let idle = sessions.begin(request(77, 1, &[]), 0, 0).unwrap();
+        assert_eq!((idle.session_id(), order(&idle)), (77, vec![]));
+
+        sessions.unpark(77, [key(2)]);
+        let next = SessionRequest { forgotten: vec![key(1)], ..request(77, 2, &[(0, 9)]) };
+        let next = sessions.begin(next, 0, 0).unwrap();
+        assert_eq!(order(&next), [(2, 1), (0, 9)]);
+        assert_eq!(sessions.finish(&next, &[answer(1, false), answer(9, false)]), [false, true]);
+
+        sessions.park(77, all());
+        sessions.unpark(77, [key(1)]);
+        assert_eq!(order(&sessions.begin(request(77, 3, &[]), 0, 0).unwrap()), [(0, 9)]);
     }
 
     #[test]

@@ -2,14 +2,15 @@
 //!
 //! A fetcher follows many partitions that one broker leads. The first request names all of them; later ones
 //! name what changed, as long as both sides agree on the session. A partition that waits after an error is
-//! taken out of the session until its time has come.
+//! taken out of the session until its time has come. Within a session, a request costs what changed.
 //!
 //! Invariants, checked by [`Fetcher::check_invariants`]: without a session no partition counts as sent. The
 //! partitions that count as sent equal the leader's session once it has answered the latest request.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use klamm_protocol::{ErrorCode, Uuid};
+use klamm_metadata::TopicIdPartition;
+use klamm_protocol::ErrorCode;
 
 /// The epoch of a request that asks for a new session.
 const INITIAL_EPOCH: i32 = 0;
@@ -17,13 +18,7 @@ const INITIAL_EPOCH: i32 = 0;
 const NO_SESSION: i32 = 0;
 
 /// A partition by its topic's id.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct FetchKey {
-    /// The topic.
-    pub topic_id: Uuid,
-    /// The partition's index.
-    pub partition: i32,
-}
+pub type FetchKey = TopicIdPartition;
 
 /// Where a follower's log stands, as it tells the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,6 +54,10 @@ pub struct Fetcher {
     session_epoch: i32,
     /// What the leader has in the session.
     sent: BTreeMap<FetchKey, Position>,
+    /// The partitions that may differ from `sent`, as long as the session lasts.
+    changed: BTreeSet<FetchKey>,
+    /// The partitions that wait, by the time at which they are due.
+    delayed: BTreeSet<(i64, FetchKey)>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -74,6 +73,8 @@ impl Default for Fetcher {
             session_id: NO_SESSION,
             session_epoch: INITIAL_EPOCH,
             sent: BTreeMap::new(),
+            changed: BTreeSet::new(),
+            delayed: BTreeSet::new(),
         }
     }
 }
@@ -89,6 +90,11 @@ impl Fetcher {
         self.partitions.len()
     }
 
+    /// How many partitions the latest request has in the session.
+    pub fn session_len(&self) -> usize {
+        self.sent.len()
+    }
+
     /// The partitions that are followed.
     pub fn keys(&self) -> impl Iterator<Item = FetchKey> + '_ {
         self.partitions.keys().copied()
@@ -101,44 +107,57 @@ impl Fetcher {
 
     /// Follows a partition from `position` on; one that is followed goes on there.
     pub fn follow(&mut self, key: FetchKey, position: Position) {
-        self.partitions.insert(key, Followed { position, not_before_ms: i64::MIN });
+        let old = self.partitions.insert(key, Followed { position, not_before_ms: i64::MIN });
+        self.note_change(key, old);
     }
 
     /// Follows a partition no longer.
     pub fn leave(&mut self, key: FetchKey) {
-        self.partitions.remove(&key);
+        let old = self.partitions.remove(&key);
+        self.note_change(key, old);
     }
 
     /// Does not ask for a partition before a time, because of an error or because it is throttled; the latest
     /// of several counts.
     pub fn delay(&mut self, key: FetchKey, not_before_ms: i64) {
-        if let Some(followed) = self.partitions.get_mut(&key) {
-            followed.not_before_ms = followed.not_before_ms.max(not_before_ms);
+        if let Some(followed) = self.partitions.get_mut(&key).filter(|it| it.not_before_ms < not_before_ms) {
+            let old = *followed;
+            followed.not_before_ms = not_before_ms;
+            self.note_change(key, Some(old));
+            self.delayed.insert((not_before_ms, key));
         }
     }
 
     /// When the next partition that waits is due; none when none waits.
     pub fn next_due_ms(&self, now_ms: i64) -> Option<i64> {
-        let waiting = self.partitions.values().map(|followed| followed.not_before_ms);
-        waiting.filter(|due| *due > now_ms).min()
+        self.delayed.iter().map(|(due_ms, _)| *due_ms).find(|due_ms| *due_ms > now_ms)
     }
 
     /// The next request; none when nothing is to be asked for now.
     pub fn next_request(&mut self, now_ms: i64) -> Option<FetcherRequest> {
-        let due = self.partitions.iter().filter(|(_, followed)| followed.not_before_ms <= now_ms);
-        let wanted: BTreeMap<FetchKey, Position> =
-            due.map(|(key, followed)| (*key, followed.position)).collect();
-        if wanted.is_empty() {
+        while let Some(&(_, key)) = self.delayed.first().filter(|(due_ms, _)| *due_ms <= now_ms) {
+            self.delayed.pop_first();
+            self.changed.insert(key);
+        }
+        if self.delayed.len() == self.partitions.len() {
             return None;
         }
-        let partitions = wanted.iter().filter(|(key, position)| self.sent.get(key) != Some(position));
-        let request = FetcherRequest {
-            session_id: self.session_id,
-            session_epoch: self.session_epoch,
-            partitions: partitions.map(|(key, position)| (*key, *position)).collect(),
-            forgotten: self.sent.keys().filter(|key| !wanted.contains_key(key)).copied().collect(),
-        };
-        self.sent = wanted;
+        if self.sent.is_empty() {
+            self.changed = self.keys().collect();
+        }
+        let (session_id, session_epoch) = (self.session_id, self.session_epoch);
+        let mut request =
+            FetcherRequest { session_id, session_epoch, partitions: Vec::new(), forgotten: Vec::new() };
+        for key in std::mem::take(&mut self.changed) {
+            let due = self.partitions.get(&key).filter(|followed| followed.not_before_ms <= now_ms);
+            let Some(&Followed { position, .. }) = due else {
+                request.forgotten.extend(self.sent.remove(&key).map(|_| key));
+                continue;
+            };
+            if self.sent.insert(key, position) != Some(position) {
+                request.partitions.push((key, position));
+            }
+        }
         Some(request)
     }
 
@@ -181,6 +200,15 @@ impl Fetcher {
         assert!(self.session_epoch >= INITIAL_EPOCH, "{self:?}");
     }
 
+    fn note_change(&mut self, key: FetchKey, old: Option<Followed>) {
+        if let Some(old) = old {
+            self.delayed.remove(&(old.not_before_ms, key));
+        }
+        if !self.sent.is_empty() {
+            self.changed.insert(key);
+        }
+    }
+
     /// Asks for a new session next, and has the leader close the old one where it may know it.
     fn renew(&mut self, is_gone: bool) {
         if is_gone {
@@ -188,11 +216,14 @@ impl Fetcher {
         }
         self.session_epoch = INITIAL_EPOCH;
         self.sent.clear();
+        self.changed.clear();
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use klamm_protocol::Uuid;
+
     use super::*;
 
     fn key(partition: i32) -> FetchKey {

@@ -87,9 +87,7 @@ impl Driver {
         let bytes = encode_metadata_batch(slot.base_offset, slot.epoch, timestamp_ms, &records, version)?;
         self.parts.log.append(&bytes, slot.epoch, timestamp_ms)?;
         self.parts.noop_records.begin(now_ms);
-        for (offset, record) in (slot.base_offset..).zip(&records) {
-            controller.apply(Appended { offset, timestamp_ms, now_ms }, record)?;
-        }
+        controller.apply_all(Appended { offset: slot.base_offset, timestamp_ms, now_ms }, &records)?;
         self.uncommitted.push_back(LogBatch {
             base_offset: slot.base_offset,
             last_offset: slot.base_offset + records.len() as i64 - 1,

@@ -195,8 +195,29 @@ impl Driver {
     pub(crate) async fn run(mut self) -> Result<(), DriverError> {
         match self.run_until_stopped().await {
             Err(DriverError::Stopped(ExecutorStopped)) => Ok(()),
-            result => result,
+            Err(error) => Err(error),
+            Ok(()) => {
+                if let Err(error) = self.write_last_snapshot().await {
+                    tracing::warn!(
+                        "cannot write a metadata snapshot; the next start replays the log: {error}"
+                    );
+                }
+                Ok(())
+            }
         }
+    }
+
+    async fn write_last_snapshot(&mut self) -> Result<(), DriverError> {
+        if let Some(running) = self.snapshot.take() {
+            running.await??;
+        }
+        let (log, timestamp_ms) = (self.parts.log.clone(), self.timestamp_ms());
+        let job =
+            self.parts.snapshots.last_job(log.clone(), &self.parts.quorum, self.loader.image(), timestamp_ms);
+        let Some(job) = job else { return Ok(()) };
+        // A follower may have applied records that are not on its device yet.
+        self.parts.environment.blocking(move || log.flush()).await??;
+        self.parts.environment.blocking(move || job.run()).await?.map(drop)
     }
 
     async fn run_until_stopped(&mut self) -> Result<(), DriverError> {

@@ -10,6 +10,7 @@ use klamm_quorum::{Quorum, VoterSet};
 
 use super::driver::DriverError;
 use super::metadata_log::MetadataLog;
+use crate::limits::STOP_SNAPSHOT_RECORDS_MIN;
 
 /// How often files of deleted segments are looked for.
 const REMOVAL_INTERVAL_MS: i64 = 10_000;
@@ -22,6 +23,8 @@ pub(crate) struct SnapshotPolicy {
     pub(crate) retention: Retention,
     /// The log end that the bytes are counted from, as the log's size at that time.
     size_at_last: u64,
+    /// The last offset in the latest snapshot.
+    last_offset: i64,
     last_ms: i64,
     has_new: bool,
     next_removal_ms: i64,
@@ -58,7 +61,7 @@ pub(super) struct WrittenSnapshot {
 }
 
 impl SnapshotPolicy {
-    pub(crate) fn new(config: &BrokerConfig, log: &MetadataLog, now_ms: i64) -> Self {
+    pub(crate) fn new(config: &BrokerConfig, log: &MetadataLog, last: &MetadataImage, now_ms: i64) -> Self {
         Self {
             bytes_max: config.metadata_log_max_record_bytes_between_snapshots.max(1) as u64,
             interval_ms: config.metadata_log_max_snapshot_interval_ms,
@@ -67,6 +70,7 @@ impl SnapshotPolicy {
                 ms: Some(config.metadata_max_retention_ms).filter(|ms| *ms >= 0),
             },
             size_at_last: log.log().size(),
+            last_offset: last.provenance.last_offset,
             last_ms: now_ms,
             has_new: false,
             next_removal_ms: now_ms + REMOVAL_INTERVAL_MS,
@@ -89,17 +93,35 @@ impl SnapshotPolicy {
     ) -> Option<SnapshotJob> {
         let snapshot = self.is_due(&log, now_ms).then(|| {
             (self.size_at_last, self.last_ms, self.has_new) = (log.log().size(), now_ms, false);
-            let end_offset = image.provenance.last_offset + 1;
-            let kraft_version = quorum.kraft_version_before(end_offset);
-            let voters = quorum.voters_before(end_offset).filter(|_| kraft_version > 0);
-            let quorum = QuorumRecords { kraft_version, voters: voters.map(VoterSet::to_record) };
-            DueSnapshot { image: image.clone(), quorum, retention: self.retention }
+            self.take(quorum, image)
         });
         let removes = now_ms >= self.next_removal_ms;
         if removes {
             self.next_removal_ms = now_ms + REMOVAL_INTERVAL_MS;
         }
         (removes || snapshot.is_some()).then_some(SnapshotJob { log, snapshot, timestamp_ms })
+    }
+
+    /// Returns the snapshot of a stopping node, if it saves the next start from replaying many records.
+    pub(super) fn last_job(
+        &mut self,
+        log: Arc<MetadataLog>,
+        quorum: &Quorum,
+        image: &MetadataImage,
+        timestamp_ms: i64,
+    ) -> Option<SnapshotJob> {
+        let is_due =
+            self.has_new && image.provenance.last_offset - self.last_offset >= STOP_SNAPSHOT_RECORDS_MIN;
+        is_due.then(|| SnapshotJob { log, snapshot: Some(self.take(quorum, image)), timestamp_ms })
+    }
+
+    fn take(&mut self, quorum: &Quorum, image: &MetadataImage) -> DueSnapshot {
+        self.last_offset = image.provenance.last_offset;
+        let end_offset = image.provenance.last_offset + 1;
+        let kraft_version = quorum.kraft_version_before(end_offset);
+        let voters = quorum.voters_before(end_offset).filter(|_| kraft_version > 0);
+        let quorum = QuorumRecords { kraft_version, voters: voters.map(VoterSet::to_record) };
+        DueSnapshot { image: image.clone(), quorum, retention: self.retention }
     }
 
     fn is_due(&self, log: &MetadataLog, now_ms: i64) -> bool {

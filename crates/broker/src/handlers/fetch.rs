@@ -32,7 +32,7 @@ use crate::connections::request::{
 };
 use crate::handlers::leader_endpoints::leader_endpoints;
 use crate::replicas::partition::{FetchedPartition, Isolation, Partition, Reader, Waiting};
-use crate::replicas::replication::Nearby;
+use crate::replicas::replication::{LargeFetch, Nearby};
 use crate::security::authorization::Resource;
 use crate::security::client_quotas::{Account, Quota};
 use crate::tier::RemoteWish;
@@ -55,12 +55,24 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: BytesReader<'_>) ->
     let reader = reader(&request, context.version);
     let is_follower = matches!(reader, Reader::Follower { .. });
     let account = if is_follower { None } else { context.account(Quota::Fetch) };
-    let limits = Limits::new(context.broker, &request, account.as_ref());
+    let mut limits = Limits::new(context.broker, &request, account.as_ref());
     let nearby = Nearby::of(context.broker, reader, &request.rack_id);
+    if is_follower {
+        context.broker.parking.unpark(context.broker, request.session_id);
+    }
     let plan = match plan(context, request) {
         Ok(plan) => plan,
         Err(error_code) => return context.respond(&FetchResponse { error_code, ..FetchResponse::default() }),
     };
+    let large = match reader {
+        Reader::Follower { replica_id, .. } => {
+            context.broker.parking.begin(context.broker, &plan, replica_id)
+        }
+        Reader::Consumer { .. } => None,
+    };
+    if let Some(wait_ms) = large.as_ref().and_then(LargeFetch::wait_ms_max) {
+        limits.deadline = limits.deadline.min(Instant::now() + Duration::from_millis(wait_ms));
+    }
     let fetch = Fetch {
         broker: context.broker.clone(),
         responder: context.responder(),
@@ -68,6 +80,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: BytesReader<'_>) ->
         peer: context.peer.clone(),
         account,
         plan,
+        large,
         limits,
         reader,
         nearby,
@@ -190,6 +203,8 @@ struct Fetch {
     /// Topics that the client may not read.
     refused: HashSet<TopicKey>,
     plan: FetchPlan,
+    /// Set in a follower's large session, whose plan leaves idle partitions out.
+    large: Option<LargeFetch>,
     limits: Limits,
     reader: Reader,
     nearby: Option<Nearby>,
@@ -374,12 +389,15 @@ impl Fetch {
             || fetched.is_urgent
             || fetched.is_cut
             || fetched.bytes >= self.limits.min_bytes
-            || self.plan.partitions.is_empty()
+            || match &self.large {
+                Some(large) => large.is_outdated(&self.broker.parking),
+                None => self.plan.partitions.is_empty(),
+            }
     }
 
     /// Waits for enough bytes, for an error, or for the request's time to pass.
     async fn wait(self) -> Result<Response, RequestError> {
-        let woken = Arc::new(Notify::new());
+        let woken = self.large.as_ref().map(LargeFetch::woken).unwrap_or_default();
         let remote_wait_ms = self.broker.tier.as_ref().map_or(0, |tier| tier.config().fetch_wait_ms_max);
         let remote_deadline =
             self.limits.deadline.max(Instant::now() + Duration::from_millis(remote_wait_ms as u64));
@@ -412,6 +430,9 @@ impl Fetch {
         let bytes = fetched.bytes;
         let notes: Vec<PartitionAnswer> = fetched.partitions.iter().map(FetchedPartition::note).collect();
         let is_sent = self.broker.fetch_sessions().finish(&self.plan, &notes);
+        if let Some(large) = &self.large {
+            large.park_idle(&self.broker, &self.plan, &notes);
+        }
         let throttled = fetched.partitions.iter().filter(|partition| partition.is_throttled);
         let throttled_bytes = throttled.map(FetchedPartition::record_bytes).sum();
         self.broker

@@ -84,7 +84,9 @@ impl MetadataPublisher {
         offline_directories::leave_replicas(&self.broker, &mut hosted);
         let coordinating = self.follow_leaders(&image, &delta.changed_partitions, &hosted);
         if !delta.brokers.is_empty() {
-            tell_of_brokers(&image, &hosted);
+            // `follow_leaders` has told the changed partitions already.
+            let told = self.is_registered.then_some(&delta.changed_partitions);
+            tell_of_brokers(&image, &hosted, told);
         }
         self.broker.hosted.store(Arc::new(hosted));
         self.broker.publish_image(image.clone());
@@ -190,10 +192,10 @@ impl MetadataPublisher {
         hosted: &mut HostedTopics,
     ) -> Vec<TopicPartition> {
         let node_id = self.broker.node_id();
-        let is_elsewhere = |id: &&TopicIdPartition| {
-            image.topics.partition(**id).is_some_and(|state| !state.replicas.contains(&node_id))
-        };
-        let left = changed.iter().filter(is_elsewhere).filter_map(|id| {
+        let elsewhere = with_topics(image, hosted, changed).filter_map(|(id, topic, local)| {
+            (local.is_some() && !topic.partition(id.partition)?.replicas.contains(&node_id)).then_some(id)
+        });
+        let left = elsewhere.collect::<Vec<_>>().into_iter().filter_map(|id| {
             let partition = hosted.remove_partition(id.topic_id, id.partition)?;
             give_up(&self.broker, &partition);
             self.broker.coordinators().lost(partition.topic(), id.partition);
@@ -239,15 +241,9 @@ impl MetadataPublisher {
     ) -> Vec<Wanted> {
         let mut settings: BTreeMap<Uuid, Arc<PartitionSettings>> = BTreeMap::new();
         let mut wanted = Vec::new();
-        for &id in changed {
-            let is_here =
-                hosted.by_id(id.topic_id).is_some_and(|topic| topic.partition(id.partition).is_some());
-            let (Some(topic), Some(partition)) =
-                (image.topics.by_id(id.topic_id), image.topics.partition(id))
-            else {
-                continue;
-            };
-            let Some(directory) = partition.directory(self.broker.node_id()).filter(|_| !is_here) else {
+        for (id, topic, _) in with_topics(image, hosted, changed).filter(|(_, _, local)| local.is_none()) {
+            let Some(partition) = topic.partition(id.partition) else { continue };
+            let Some(directory) = partition.directory(self.broker.node_id()) else {
                 continue;
             };
             let settings =
@@ -273,17 +269,18 @@ impl MetadataPublisher {
             self.is_registered = false;
             return coordinating;
         }
+        let mut expects_followers = false;
         let all = (!self.is_registered).then(|| everything(image).changed_partitions);
         self.is_registered = true;
-        for &id in all.as_ref().unwrap_or(changed) {
-            let local = hosted.by_id(id.topic_id).and_then(|topic| topic.partition(id.partition));
-            let (Some(local), Some(state)) = (local, image.topics.partition(id)) else { continue };
+        for (id, topic, local) in with_topics(image, hosted, all.as_ref().unwrap_or(changed)) {
+            let (Some(local), Some(state)) = (local, topic.partition(id.partition)) else { continue };
             let had_lead = local.leadership().is_here;
             let has_lead = state.leader == self.broker.node_id();
             let followed = local.follow(self.broker.node_id(), state, &image.cluster);
             if let Some(proposal) = followed.proposal {
                 self.broker.isr_changes().propose(local.clone(), proposal);
             }
+            expects_followers |= has_lead && (followed.is_new_epoch || state.is_reassigning());
             if has_lead || !state.has_leader() {
                 self.broker.fetchers().leave(key_of(local));
             } else if followed.is_new_epoch {
@@ -295,6 +292,9 @@ impl MetadataPublisher {
             {
                 coordinating.push((local.clone(), has_lead));
             }
+        }
+        if expects_followers {
+            self.broker.parking.expect_new_partitions(self.broker.environment().clock.monotonic_ms());
         }
         coordinating
     }
@@ -314,11 +314,30 @@ impl MetadataPublisher {
     }
 }
 
-fn tell_of_brokers(image: &MetadataImage, hosted: &HostedTopics) {
-    for partition in hosted.partitions() {
-        let id = TopicIdPartition { topic_id: partition.topic_id(), partition: partition.index() };
-        if let Some(state) = image.topics.partition(id) {
-            partition.brokers_changed(state, &image.cluster);
+/// Each partition with its topic and its replica on this broker. A topic is looked up once.
+fn with_topics<'a>(
+    image: &'a MetadataImage,
+    hosted: &'a HostedTopics,
+    ids: &'a BTreeSet<TopicIdPartition>,
+) -> impl Iterator<Item = (TopicIdPartition, &'a Arc<Topic>, Option<&'a Arc<Partition>>)> {
+    let (mut topic_id, mut topic, mut here) = (None, None, None);
+    ids.iter().filter_map(move |&id| {
+        if topic_id.replace(id.topic_id) != Some(id.topic_id) {
+            topic = image.topics.by_id(id.topic_id);
+            here = hosted.by_id(id.topic_id);
+        }
+        Some((id, topic?, here.and_then(|here| here.partition(id.partition))))
+    })
+}
+
+fn tell_of_brokers(image: &MetadataImage, hosted: &HostedTopics, told: Option<&BTreeSet<TopicIdPartition>>) {
+    for (topic_id, here) in hosted.topics().map(|topic| (topic.id(), topic)) {
+        let states = image.topics.by_id(topic_id).into_iter().flat_map(|topic| topic.partitions());
+        for (partition, state) in states {
+            let is_told = told.is_some_and(|told| told.contains(&TopicIdPartition { topic_id, partition }));
+            if let Some(local) = here.partition(partition).filter(|_| !is_told) {
+                local.brokers_changed(state, &image.cluster);
+            }
         }
     }
 }

@@ -114,6 +114,9 @@ fn untold_directory(
     let topic = image.topics.by_id(id.topic_id)?;
     let state = topic.partition(id.partition)?;
     let known = state.directory(broker_id)?;
+    if matches!(dirs.directories(), [only] if only.id() == Some(known)) {
+        return None;
+    }
     let replica = dirs.get(&TopicPartition::new(&*topic.name, id.partition))?;
     let is_of_topic = replica.topic_id.is_none_or(|topic_id| topic_id == id.topic_id);
     let actual = replica.directory.id().filter(|actual| is_of_topic && *actual != known)?;

@@ -68,6 +68,12 @@ const TASKS: &[PeriodicTask] = &[
         first_delay_ms: |_| SWEEP_MS,
         work: delete_files,
     },
+    PeriodicTask {
+        name: "sync of new folders",
+        interval_ms: |_| SWEEP_MS,
+        first_delay_ms: |_| SWEEP_MS,
+        work: sync_new_folders,
+    },
 ];
 
 /// Starts all tasks.
@@ -127,7 +133,7 @@ fn compact(MaintenanceContext { broker, .. }: &MaintenanceContext) {
     let now_ms = broker.environment().clock.now_ms();
     let mut due: Vec<_> = broker
         .hosted()
-        .partitions()
+        .partitions_of_topics(|partition| partition.log().config().compact)
         .filter_map(|partition| due_compaction(broker, partition, now_ms))
         .collect();
     due.sort_by(|(_, one), (_, other)| other.dirty_ratio().total_cmp(&one.dirty_ratio()));
@@ -200,6 +206,12 @@ fn checkpoint_high_watermarks(MaintenanceContext { broker, .. }: &MaintenanceCon
     }
 }
 
+fn sync_new_folders(MaintenanceContext { broker, .. }: &MaintenanceContext) {
+    if let Err(error) = broker.log_dirs().sync_new_folders() {
+        broker.note_storage_error(&error);
+    }
+}
+
 fn forget_producers(MaintenanceContext { broker, .. }: &MaintenanceContext) {
     let now_ms = broker.environment().clock.now_ms();
     broker.hosted().partitions().for_each(|partition| partition.log().remove_expired_producers(now_ms));
@@ -210,7 +222,7 @@ fn delete_files(MaintenanceContext { broker, .. }: &MaintenanceContext) {
     if let Err(error) = broker.log_dirs().remove_deleted(now_ms) {
         broker.note_storage_error(&error);
     }
-    for partition in broker.hosted().partitions() {
+    for partition in broker.hosted().partitions_of_topics(Partition::flushes_by_time) {
         partition.flush_if_due(broker.environment().clock.monotonic_ms());
     }
 }

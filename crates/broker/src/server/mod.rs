@@ -36,7 +36,7 @@ use crate::coordinators::share_state::ShareCoordinator;
 use crate::coordinators::transactions::{self, TransactionCoordinator};
 use crate::coordinators::{Coordinators, group_settings};
 use crate::environment::{Environment, ExecutorStopped, Place};
-use crate::limits::{ELECTIONS_PER_STEP_MAX, LAST_COMMIT_MS_MAX, RESIGNATION_MS_MAX};
+use crate::limits::{ELECTIONS_PER_STEP_MAX, LAST_COMMIT_MS_MAX, RESIGNATION_MS_MAX, STOP_SNAPSHOT_MS_MAX};
 use crate::replicas::log_maintenance;
 use crate::security::stored_credentials::StoredCredentials;
 use crate::security::{Security, SecurityError, token_expiry, transport};
@@ -211,6 +211,7 @@ impl Starting {
             controller,
             peers: peers(security.transport.to_brokers.clone()),
             controllers: peers(security.transport.to_controllers.clone()),
+            parking: Default::default(),
             moves: Default::default(),
             directory_assignments: Default::default(),
             isr_changes: Default::default(),
@@ -282,7 +283,7 @@ fn run_controller(
 ) -> watch::Receiver<Option<String>> {
     let config = broker.config();
     let now_ms = broker.environment().clock.monotonic_ms();
-    let snapshots = SnapshotPolicy::new(&config, &log, now_ms);
+    let snapshots = SnapshotPolicy::new(&config, &log, &metadata.image, now_ms);
     let parts = DriverParts {
         environment: broker.environment().clone(),
         log,
@@ -493,12 +494,14 @@ impl Server {
     /// # Errors
     /// When not all logs could be closed; they are recovered on the next start.
     pub async fn stop(self) -> Result<(), StorageError> {
-        let Self { broker, metadata_dirs, .. } = self;
+        let Self { broker, metadata_dirs, mut ended, .. } = self;
         if broker.roles.broker && broker.config().controlled_shutdown_enable {
             registration::leave(&broker).await;
         }
         resign(&broker).await;
         broker.stopping.send_replace(true);
+        let snapshot_time = Duration::from_millis(STOP_SNAPSHOT_MS_MAX);
+        let _ = tokio::time::timeout(snapshot_time, end_of_controller(&mut ended)).await;
         let closing = broker.clone();
         let closed = broker.environment().blocking(move || close(&closing, metadata_dirs)).await;
         closed.unwrap_or(Ok(()))

@@ -24,7 +24,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::broker::Broker;
-use crate::limits::CONTROLLED_SHUTDOWN_ALONE_MS_MAX;
+use crate::limits::{CONTROLLED_SHUTDOWN_ALONE_MS_MAX, CONTROLLED_SHUTDOWN_PARTITIONS_PER_MS};
 use crate::replicas::offline_directories;
 
 /// How long to wait before asking again for what takes others a moment.
@@ -337,8 +337,12 @@ async fn heartbeat(broker: &Broker, wish: Wish) -> Option<BrokerHeartbeatRespons
 pub(crate) async fn leave(broker: &Broker) {
     let is_alone =
         !broker.image().cluster.brokers().any(|other| other.id != broker.node_id() && !other.fenced);
-    let grace =
-        if is_alone { Duration::from_millis(CONTROLLED_SHUTDOWN_ALONE_MS_MAX) } else { session(broker) };
+    let records_ms = (broker.image().topics.partition_count() / CONTROLLED_SHUTDOWN_PARTITIONS_PER_MS) as u64;
+    let grace = if is_alone {
+        Duration::from_millis(CONTROLLED_SHUTDOWN_ALONE_MS_MAX + records_ms)
+    } else {
+        session(broker)
+    };
     let leaving = async {
         while let Some(response) = heartbeat(broker, Wish::ShutDown).await {
             if response.should_shut_down || response.error_code.is_error() {

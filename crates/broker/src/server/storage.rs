@@ -17,7 +17,7 @@ use klamm_log::{
 use klamm_metadata::configs::ConfigResource;
 use klamm_metadata::log_batch::{BatchContents, LogBatch};
 use klamm_metadata::snapshot::SnapshotId;
-use klamm_metadata::{MetadataDelta, MetadataImage};
+use klamm_metadata::{MetadataDelta, MetadataImage, is_about_partition};
 use klamm_protocol::Uuid;
 use parking_lot::Mutex;
 
@@ -349,7 +349,7 @@ impl StoredSettings {
         let mut image = snapshot.clone();
         for batch in batches {
             let BatchContents::Metadata(records) = &batch.contents else { continue };
-            for record in records {
+            for record in records.iter().filter(|record| !is_about_partition(record)) {
                 // What does not fit is reported when the metadata is published.
                 let _ = image.replay(record, &mut MetadataDelta::default());
             }

@@ -39,6 +39,11 @@ impl Replicated {
 
     /// The same on nodes with settings of their own.
     pub(crate) fn with(set: &[&str], min_insync_replicas: &'static str) -> Self {
+        Self::among(1, set, min_insync_replicas)
+    }
+
+    /// The same as the first of so many partitions, of which the others stay idle.
+    pub(crate) fn among(num_partitions: i32, set: &[&str], min_insync_replicas: &'static str) -> Self {
         let cluster = Cluster::started_with(THREE, set);
         eventually("all brokers are alive", || cluster.alive(1) == [1, 2, 3]);
         let config = CreatableTopicConfig {
@@ -47,7 +52,7 @@ impl Replicated {
         };
         let topic = CreatableTopic {
             name: "t".into(),
-            num_partitions: 1,
+            num_partitions,
             replication_factor: 3,
             configs: vec![config],
             ..CreatableTopic::default()
@@ -65,7 +70,7 @@ impl Replicated {
     pub(crate) fn seen(&self, by: i32) -> Option<Seen> {
         let metadata = self.cluster.metadata(by);
         let topic = metadata.topics.iter().find(|topic| topic.topic_id == self.topic_id)?;
-        let partition = topic.partitions.first()?;
+        let partition = topic.partitions.iter().find(|partition| partition.partition_index == 0)?;
         let isr = partition.isr_nodes.iter().copied().collect();
         Some(Seen { leader: partition.leader_id, isr })
     }

@@ -168,6 +168,28 @@ fn deleted_records_are_deleted_everywhere() {
     }
 }
 
+/// With this lag time no parked partition returns by itself: each step needs its own wake-up.
+#[test]
+fn a_partition_among_many_idle_ones_is_replicated_when_it_changes() {
+    let set = ["replica.lag.time.max.ms=36000000", "replica.fetch.wait.max.ms=20"];
+    let mut replicated = Replicated::among(270, &set, "2");
+    for n in 0..5 {
+        replicated.produce_until_acknowledged(1, &n.to_string());
+        replicated.settles();
+    }
+    delete_records(&replicated, 1, 3);
+    let old = replicated.leader(1);
+    let witness = old % 3 + 1;
+    replicated.cluster.stop(old);
+    replicated.produce_until_acknowledged(witness, "without it");
+    replicated.cluster.start_all(&[old]);
+    eventually("every partition has all replicas in sync", || {
+        let metadata = replicated.cluster.metadata(witness);
+        metadata.topics[0].partitions.iter().all(|partition| partition.isr_nodes.len() == 3)
+    });
+    eventually("it has the new record", || replicated.fetch(old, 3, "").high_watermark >= 6);
+}
+
 /// Has the records before an offset deleted, when they are committed.
 fn delete_records(replicated: &Replicated, witness: i32, offset: i64) {
     let leader = replicated.leader(witness);

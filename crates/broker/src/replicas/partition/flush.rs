@@ -54,6 +54,11 @@ impl Partition {
         }
     }
 
+    /// Whether the topic sets `flush.ms`.
+    pub(crate) fn flushes_by_time(&self) -> bool {
+        self.settings.load().log.flush_ms != i64::MAX
+    }
+
     /// Starts a flush when something has been unflushed for `flush.ms`. Called now and then.
     pub(crate) fn flush_if_due(self: &Arc<Self>, now_ms: i64) {
         let log = self.log.load();

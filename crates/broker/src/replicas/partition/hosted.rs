@@ -35,6 +35,10 @@ impl HostedTopic {
         &self.name
     }
 
+    pub(crate) fn id(&self) -> Uuid {
+        self.id
+    }
+
     /// A partition by its index, if it is here.
     pub(crate) fn partition(&self, index: i32) -> Option<&Arc<Partition>> {
         self.partitions.get(usize::try_from(index).ok()?)?.as_ref()
@@ -70,6 +74,17 @@ impl HostedTopics {
         self.topics().flat_map(|topic| topic.partitions())
     }
 
+    /// The partitions of the topics whose settings pass a test, which sees one partition of each.
+    pub(crate) fn partitions_of_topics(
+        &self,
+        has_setting: fn(&Partition) -> bool,
+    ) -> impl Iterator<Item = &Arc<Partition>> + '_ {
+        let topics = self
+            .topics()
+            .filter(move |topic| topic.partitions().next().is_some_and(|first| has_setting(first)));
+        topics.flat_map(|topic| topic.partitions())
+    }
+
     /// Adds partitions of one topic, or replaces them.
     pub(crate) fn insert(
         &mut self,
@@ -94,14 +109,18 @@ impl HostedTopics {
 
     /// Removes a partition and returns it. Its topic goes with the last one.
     pub(crate) fn remove_partition(&mut self, id: Uuid, index: i32) -> Option<Arc<Partition>> {
-        let mut topic = HostedTopic::clone(self.by_id(id)?);
-        let partition = topic.partitions.get_mut(usize::try_from(index).ok()?)?.take()?;
-        if topic.partitions().next().is_none() {
-            self.remove(id);
+        let partition = self.by_id(id)?.partition(index)?.clone();
+        // Out of both maps, the topic is copied only for the first of many removals.
+        let mut topic = self.by_id.remove(&id)?;
+        let is_named = self.by_name(&topic.name).is_some_and(|named| named.id == id);
+        if is_named {
+            self.by_name.remove(&topic.name);
+        }
+        Arc::make_mut(&mut topic).partitions[index as usize] = None;
+        if topic.partitions.iter().rev().all(Option::is_none) {
             return Some(partition);
         }
-        let topic = Arc::new(topic);
-        if self.by_name(&topic.name).is_some_and(|named| named.id == id) {
+        if is_named {
             self.by_name.insert(topic.name.clone(), topic.clone());
         }
         self.by_id.insert(id, topic);

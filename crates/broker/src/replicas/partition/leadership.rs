@@ -6,16 +6,17 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::task::Waker;
 
 use klamm_log::Log;
 use klamm_metadata::cluster::{BrokerRegistration, ClusterImage};
 use klamm_metadata::partition::Partition as Registration;
 use klamm_protocol::ErrorCode;
-use klamm_replica::{FollowerFetch, IsrProposal, Leader, LeaderStep, LogPosition, ProposalAnswer};
+use klamm_replica::{FollowerFetch, IsrProposal, Leader, LeaderStep, LogPosition, ProposalAnswer, Wanted};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
-use super::Partition;
+use super::{Partition, Waiting};
 
 /// Who leads a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -227,6 +228,18 @@ impl Partition {
         }
     }
 
+    /// Has `waker` woken at the next change, if a follower in the ISR has the same log as this leader.
+    pub(crate) fn watch_if_idle(&self, replica_id: i32, wanted: &Wanted, waker: Waker) -> Option<Waiting> {
+        // Every change takes this lock before it wakes the waiters.
+        let leader = self.leader.lock();
+        let (machine, log) = (leader.as_ref()?, self.log.load());
+        let is_idle = machine.leader_epoch() == wanted.current_leader_epoch
+            && machine.isr().contains(&replica_id)
+            && log.log_end_offset() == wanted.fetch_offset
+            && log.log_start_offset() <= wanted.log_start_offset;
+        is_idle.then(|| self.log_end_waiters.register_waker(wanted.fetch_offset + 1, waker))
+    }
+
     /// Moves the log start to an offset, −1 for the high watermark, and returns to where.
     ///
     /// # Errors
@@ -242,6 +255,7 @@ impl Partition {
             return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
         }
         log.advance_log_start(offset);
+        self.log_end_waiters.wake_all();
         Ok(offset)
     }
 

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::task::Waker;
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -17,7 +18,12 @@ pub(crate) struct OffsetWaiters {
     /// waits.
     least: AtomicI64,
     next_id: AtomicU64,
-    by_offset: Mutex<BTreeMap<(i64, u64), Arc<Notify>>>,
+    by_offset: Mutex<BTreeMap<(i64, u64), Waiter>>,
+}
+
+enum Waiter {
+    Request(Arc<Notify>),
+    Session(Waker),
 }
 
 /// A place among the waiters, given up when dropped.
@@ -36,9 +42,18 @@ impl OffsetWaiters {
     /// Has `notify` notified once the offset is at least `offset`. Look at the offset again after this call:
     /// it may have been reached before.
     pub(crate) fn register(self: &Arc<Self>, offset: i64, notify: &Arc<Notify>) -> Waiting {
+        self.add(offset, Waiter::Request(notify.clone()))
+    }
+
+    /// The same for a fetch session, which has to know which of its partitions woke it.
+    pub(crate) fn register_waker(self: &Arc<Self>, offset: i64, waker: Waker) -> Waiting {
+        self.add(offset, Waiter::Session(waker))
+    }
+
+    fn add(self: &Arc<Self>, offset: i64, waiter: Waiter) -> Waiting {
         let key = (offset, self.next_id.fetch_add(1, Ordering::Relaxed));
         let mut by_offset = self.by_offset.lock();
-        by_offset.insert(key, notify.clone());
+        by_offset.insert(key, waiter);
         self.note_least(&by_offset);
         Waiting { waiters: self.clone(), key }
     }
@@ -57,14 +72,22 @@ impl OffsetWaiters {
 
     fn wake_up_to(&self, offset: i64) {
         let mut by_offset = self.by_offset.lock();
+        if by_offset.is_empty() {
+            return;
+        }
         let later = by_offset.split_off(&(offset + 1, 0));
         let due = std::mem::replace(&mut *by_offset, later);
         self.note_least(&by_offset);
         drop(by_offset);
-        due.values().for_each(|notify| notify.notify_one());
+        for waiter in due.into_values() {
+            match waiter {
+                Waiter::Request(notify) => notify.notify_one(),
+                Waiter::Session(waker) => waker.wake(),
+            }
+        }
     }
 
-    fn note_least(&self, by_offset: &BTreeMap<(i64, u64), Arc<Notify>>) {
+    fn note_least(&self, by_offset: &BTreeMap<(i64, u64), Waiter>) {
         let least = by_offset.first_key_value().map_or(i64::MAX, |((offset, _), _)| *offset);
         self.least.store(least, Ordering::SeqCst);
     }

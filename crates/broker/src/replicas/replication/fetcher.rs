@@ -1,12 +1,14 @@
 //! One fetcher: a task with one connection to one leader's broker.
 //!
 //! When something is to be followed that was not, a fetch that waits at the leader is given up, with its
-//! connection: the new partition would wait behind it.
+//! connection: the new partition would wait behind it. A large session is kept, because a new one names
+//! every partition again; its leader ends the wait.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use klamm_net::BufferPool;
 use klamm_protocol::messages::FetchRequest;
 use klamm_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic, ReplicaState};
 use klamm_replica::{FetchKey, Fetcher, FetcherRequest, Position};
@@ -14,7 +16,9 @@ use klamm_replica::{FetchKey, Fetcher, FetcherRequest, Position};
 use super::answers::{self, Followed};
 use super::fetchers::{Change, Slot, key_of};
 use crate::broker::Broker;
-use crate::limits::REPLICA_RETRY_MS_MIN;
+use crate::limits::{
+    FETCHER_BUFFER_BYTES_MAX, LARGE_SESSION_PARTITIONS, PEER_FRAME_BYTES_MAX, REPLICA_RETRY_MS_MIN,
+};
 use crate::peers::{PeerConnection, PeerError};
 
 /// A fetcher at work.
@@ -150,6 +154,7 @@ impl Task {
 
     async fn exchange(&mut self, request: &FetcherRequest, now_ms: i64) -> Result<Exchanged, FetcherError> {
         let timeout = Duration::from_millis(self.broker.config().replica_socket_timeout_ms.max(1) as u64);
+        let is_new = self.connection.is_none();
         let mut connection = match self.connection.take() {
             Some(connection) => connection,
             None => self.dial(timeout).await?,
@@ -159,16 +164,18 @@ impl Task {
         if let Some(due_ms) = self.fetcher.next_due_ms(now_ms) {
             request.max_wait_ms = (due_ms - now_ms).min(request.max_wait_ms.into()) as i32;
         }
+        let is_small = self.fetcher.session_len() < LARGE_SESSION_PARTITIONS;
         let answer = tokio::select! {
             biased;
             answer = connection.call_frame(&request, timeout) => answer?,
-            () = self.slot.something_to_follow() => return Ok(Exchanged::Interrupted),
+            () = self.slot.something_to_follow(), if is_small => return Ok(Exchanged::Interrupted),
         };
         let response = answer.decode::<FetchRequest<'_>>()?;
+        let is_idle = response.responses.is_empty();
         let tasks = answers::take(&self.broker, &mut self.fetcher, &mut self.followed, &response);
         answers::carry_out(&self.broker, &mut self.fetcher, &mut self.followed, &mut connection, tasks)
             .await?;
-        self.connection = Some(connection);
+        self.connection = if is_new || is_idle { with_own_buffer(connection) } else { Some(connection) };
         Ok(Exchanged::Answered)
     }
 
@@ -182,6 +189,13 @@ impl Task {
         let (environment, dialer) = (self.broker.environment(), &self.broker.security.transport.to_brokers);
         Ok(dialer.dial(environment, &endpoint.host, endpoint.port, &client_id, timeout).await?)
     }
+}
+
+/// Gives a connection an empty receive buffer of its own. Responses are too large for the thread's shared
+/// buffers, and allocating each anew costs page faults and copies.
+fn with_own_buffer(connection: PeerConnection) -> Option<PeerConnection> {
+    let buffers = BufferPool::new(FETCHER_BUFFER_BYTES_MAX);
+    Some(PeerConnection::resume(connection.rest()?, buffers, PEER_FRAME_BYTES_MAX))
 }
 
 /// The wait before the next attempt: short at first, since leaders move quickly, and

@@ -143,7 +143,11 @@ pub(crate) fn key_of(partition: &Partition) -> FetchKey {
 }
 
 /// A number that is the same for a partition on every broker and in every run.
-fn spread(key: FetchKey) -> usize {
-    let topic = key.topic_id.0.iter().fold(0_usize, |sum, byte| sum.wrapping_mul(31) + usize::from(*byte));
+pub(super) fn spread(key: FetchKey) -> usize {
+    let topic = key
+        .topic_id
+        .0
+        .iter()
+        .fold(0_usize, |sum, byte| sum.wrapping_mul(31).wrapping_add(usize::from(*byte)));
     topic.wrapping_add(key.partition.unsigned_abs() as usize)
 }
