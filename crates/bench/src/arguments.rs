@@ -11,6 +11,7 @@ use crate::failure::{Failure, Result};
 use crate::rounds::Plan;
 use crate::scenario::{self, Scale, Scenario};
 use crate::target::Target;
+use crate::target::segments::Expired;
 
 const ROUNDS: u32 = 5;
 const ROUNDS_QUICK: u32 = 3;
@@ -82,7 +83,7 @@ pub(crate) struct Arguments {
 pub(crate) enum Floor {
     /// Frames, checksums, appends
     #[command(hide = true)]
-    NullBroker { address: SocketAddr, data: PathBuf },
+    NullBroker { address: SocketAddr, data: PathBuf, expired: Option<Expired> },
     /// Canned heads and the contents of a file
     #[command(hide = true)]
     SendfileLoop { address: SocketAddr, file: PathBuf },

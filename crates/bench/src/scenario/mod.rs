@@ -9,12 +9,14 @@ mod end_to_end;
 mod fetch;
 mod flush;
 mod latency;
+mod many_partitions;
 mod memory;
 mod partitions;
 mod produce;
 mod rebalance;
 mod recompress;
 mod requests;
+mod retention;
 mod stage;
 mod start;
 mod streams;
@@ -128,6 +130,7 @@ impl Figures {
 /// All scenarios, in the order in which they run.
 pub(crate) fn all() -> Vec<Scenario> {
     let mut all = produce::scenarios();
+    all.extend([256, 16].map(retention::scenario));
     all.extend(requests::scenarios());
     all.extend(fetch::scenarios());
     all.extend([latency::scenario(), end_to_end::scenario(), cold_reader::scenario(), flush::scenario()]);
@@ -139,6 +142,7 @@ pub(crate) fn all() -> Vec<Scenario> {
     all.extend(streams::scenarios());
     all.push(connect::scenario());
     all.extend(cluster::scenarios());
+    all.extend(many_partitions::scenarios());
     all
 }
 

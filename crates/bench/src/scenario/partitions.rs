@@ -47,7 +47,7 @@ fn run(stage: &Stage<'_>) -> Result<Figures> {
 }
 
 /// Seconds from the start of the process until all partitions answer.
-fn start(node: &mut Node, stage: &Stage<'_>, topics: &[Topic]) -> Result<f64> {
+pub(super) fn start(node: &mut Node, stage: &Stage<'_>, topics: &[Topic]) -> Result<f64> {
     let begin = Instant::now();
     node.start(stage.launcher)?;
     topics.iter().try_for_each(|topic| topic.wait_until_ready(node.address()))?;

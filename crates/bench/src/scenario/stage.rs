@@ -33,6 +33,8 @@ pub(crate) struct Scale {
     pub(crate) partitions: i32,
     /// Partitions of a cluster, each with a replica on every node.
     pub(crate) replicated_partitions: i32,
+    /// Divides the sizes of `many-partitions` and `many-replicas`.
+    pub(crate) many_partitions_divisor: usize,
     /// How often a leader is killed under foreign clients.
     pub(crate) kills: usize,
 }
@@ -51,6 +53,7 @@ impl Scale {
             idle_connections: 10_000,
             partitions: 10_000,
             replicated_partitions: 3_000,
+            many_partitions_divisor: 1,
             kills: 50,
         }
     }
@@ -81,6 +84,7 @@ impl Scale {
             idle_connections: 1_000,
             partitions: 1_000,
             replicated_partitions: 300,
+            many_partitions_divisor: 10,
             kills: 5,
         }
     }

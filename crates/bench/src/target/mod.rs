@@ -5,6 +5,7 @@ mod kafka;
 mod klamm;
 mod node;
 pub(crate) mod null;
+pub(crate) mod segments;
 pub(crate) mod sendfile;
 
 use std::fmt;
@@ -67,6 +68,14 @@ impl Launcher {
     /// connections.
     pub(crate) fn launch(&self, target: Target, settings: &[(&str, &str)]) -> Result<Node> {
         let mut node = Node::create(self, target, (&Places::free(1)?, 0), settings)?;
+        node.start(self)?;
+        Ok(node)
+    }
+
+    /// Starts a null broker with retention; `expired` names a [`segments::Expired`].
+    pub(crate) fn launch_null_with_retention(&self, expired: &'static str) -> Result<Node> {
+        let mut node = Node::create(self, Target::Null, (&Places::free(1)?, 0), &[])?;
+        node.arguments.push(expired);
         node.start(self)?;
         Ok(node)
     }

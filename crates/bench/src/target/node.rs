@@ -17,7 +17,7 @@ use crate::failure::{Failure, Result};
 use crate::wire::Endpoint;
 
 const START_TIME_MAX: Duration = Duration::from_secs(300);
-const STOP_TIME_MAX: Duration = Duration::from_secs(120);
+const STOP_TIME_MAX: Duration = Duration::from_secs(300);
 const LOOK: Duration = Duration::from_millis(1);
 
 /// A node: its folder, and its process while it runs. Dropping it ends the process and deletes the folder.
@@ -26,6 +26,8 @@ pub(crate) struct Node {
     folder: TempDir,
     address: SocketAddr,
     tls: Option<Endpoint>,
+    /// Added to the command line.
+    pub(super) arguments: Vec<&'static str>,
     process: Option<Child>,
 }
 
@@ -63,7 +65,14 @@ impl Node {
     ) -> Result<Self> {
         let folder = TempDir::with_prefix_in("klamm-bench-", &launcher.folder);
         let folder = folder.map_err(Failure::doing("a folder"))?;
-        let node = Self { target, folder, address: places.0[index].broker, tls: None, process: None };
+        let node = Self {
+            target,
+            folder,
+            address: places.0[index].broker,
+            tls: None,
+            arguments: Vec::new(),
+            process: None,
+        };
         fs::create_dir_all(node.data()).map_err(Failure::doing("a folder"))?;
         let text = properties(places, index, &node.data(), settings);
         fs::write(node.settings(), text).map_err(Failure::doing("the settings"))?;
@@ -123,7 +132,7 @@ impl Node {
         let log =
             File::options().create(true).append(true).open(self.log()).map_err(Failure::doing("a log"))?;
         let errors = log.try_clone()?;
-        command.stdin(Stdio::null()).stdout(log).stderr(errors);
+        command.args(&self.arguments).stdin(Stdio::null()).stdout(log).stderr(errors);
         self.process = Some(command.spawn().map_err(Failure::doing(format!("starting {}", self.target)))?);
         Ok(())
     }

@@ -15,6 +15,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::runtime::{Builder, Handle};
 
+use super::segments::{Expired, Segments};
 use crate::failure::{Failure, Result};
 use crate::wire::PRODUCE_VERSION;
 
@@ -34,14 +35,15 @@ pub(super) fn command(address: SocketAddr, data: &Path) -> Result<Command> {
 }
 
 /// Serves until the process is ended.
-pub(crate) fn serve(address: SocketAddr, data: &Path) -> Result<()> {
+pub(crate) fn serve(address: SocketAddr, data: &Path, expired: Option<Expired>) -> Result<()> {
     let listener = TcpListener::bind(address)?;
     let runtimes = (0..THREADS).map(|_| runtime()).collect::<Result<Vec<_>>>()?;
     for next in runtimes.iter().cycle() {
-        let (stream, _) = listener.accept()?;
+        let (stream, peer) = listener.accept()?;
         stream.set_nodelay(true)?;
         stream.set_nonblocking(true)?;
-        let partitions = Partitions { folder: data.to_owned(), files: HashMap::new() };
+        let ring = expired.map(|expired| Segments::new(data.join(peer.port().to_string()), expired));
+        let partitions = Partitions { ring, folder: data.to_owned(), files: HashMap::new() };
         next.spawn(async move {
             // How a connection ends concerns nobody here; the driver notices what it misses.
             let _ = serve_connection(TcpStream::from_std(stream)?, partitions).await;
@@ -85,6 +87,8 @@ async fn serve_connection(mut stream: TcpStream, mut partitions: Partitions) -> 
 
 /// The files of the partitions that a connection has written to.
 struct Partitions {
+    /// Takes the batches of all partitions, if there is retention.
+    ring: Option<Segments>,
     folder: PathBuf,
     files: HashMap<(Uuid, i32), File>,
 }
@@ -95,6 +99,9 @@ impl Partitions {
         let crc = u32::from_be_bytes(*crc.ok_or_else(|| Failure::Other("a short batch".to_owned()))?);
         if crc32c::crc32c(&batch[CRC_FROM..]) != crc {
             return Err(Failure::Other("a batch with a wrong CRC".to_owned()));
+        }
+        if let Some(ring) = &mut self.ring {
+            return Ok(ring.append(batch)?);
         }
         let file = match self.files.get_mut(&partition) {
             Some(file) => file,
@@ -178,7 +185,8 @@ mod tests {
     #[test]
     fn answers_are_those_of_a_broker_and_batches_are_kept() {
         let folder = tempfile::tempdir().expect("a folder");
-        let mut partitions = Partitions { folder: folder.path().to_owned(), files: HashMap::new() };
+        let mut partitions =
+            Partitions { ring: None, folder: folder.path().to_owned(), files: HashMap::new() };
         let topic = Topic { name: "t".to_owned(), id: Uuid::from_u128(7), partitions: 2 };
         let batch = PreparedBatch::new(BatchShape::single(100));
         let request = produce_frame(&topic, &[0, 1], &batch, Acks::Leader).expect("a frame");

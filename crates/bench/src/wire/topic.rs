@@ -107,9 +107,17 @@ impl Topic {
     /// Waits until each partition is answered for by one of these nodes as its leader.
     pub(crate) fn wait_until_led(&self, nodes: &[SocketAddr]) -> Result<()> {
         let mut connections = nodes.iter().map(|node| Connection::open(*node)).collect::<Result<Vec<_>>>()?;
-        let mut left: Vec<i32> = (0..self.partitions).collect();
+        self.wait_until_these_are_led(&mut connections, (0..self.partitions).collect())
+    }
+
+    /// The same for some partitions, over open connections.
+    pub(crate) fn wait_until_these_are_led(
+        &self,
+        connections: &mut [Connection],
+        mut left: Vec<i32>,
+    ) -> Result<()> {
         patiently(|| {
-            for connection in &mut connections {
+            for connection in connections.iter_mut() {
                 left = self.refused(connection, &left)?;
             }
             match left.is_empty() {
