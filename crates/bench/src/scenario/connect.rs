@@ -7,14 +7,13 @@ use std::fs::{self, File};
 use std::io::{BufWriter, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
-use std::process::{Child, Command};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use klamm_peers::jars::{self, Jars};
 use serde_json::{Value, json};
 
 use super::Goal::{AtLeast, AtMost};
+use super::program::{Program, wait_for};
 use super::{Figures, Metric, Scenario, Stage};
 use crate::failure::{Failure, Result};
 use crate::process::{cpu_seconds, resident_mib};
@@ -25,9 +24,6 @@ const LINES_PER_COUNTED_SECOND: u64 = 500_000;
 /// Kafka's source may hold its last lines back until the file grows, so a run ends before these.
 const SPARE_LINES: u64 = 100;
 const PROGRESS_LOOK: Duration = Duration::from_millis(500);
-const TIME_MAX: Duration = Duration::from_secs(300);
-/// The options of Kafka's connect-distributed.sh.
-const JVM_OPTIONS: [&str; 4] = ["-Xms256M", "-Xmx2G", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20"];
 
 pub(super) fn scenario() -> Scenario {
     Scenario {
@@ -66,7 +62,7 @@ fn run(stage: &Stage<'_>) -> Result<Figures> {
 }
 
 struct Worker {
-    process: Child,
+    process: Program,
     address: SocketAddr,
 }
 
@@ -76,18 +72,9 @@ impl Worker {
         let address = TcpListener::bind("127.0.0.1:0")?.local_addr()?;
         let properties = folder.join("worker.properties");
         fs::write(&properties, settings(broker, address))?;
-        let mut command = Command::new(&stage.launcher.klamm);
-        command.args(["connect", "--config"]);
-        if stage.target == Target::Kafka {
-            command = jars::jvm(
-                &jars::fetch(&klamm_peers::folder(), &Jars::TOOLS).map_err(Failure::Other)?,
-                &JVM_OPTIONS,
-            );
-            command.arg("org.apache.kafka.connect.cli.ConnectDistributed");
-        }
-        command.arg(properties).stderr(File::create(folder.join("worker.log"))?);
-        let began = Instant::now();
-        let worker = Self { process: command.spawn()?, address };
+        let class = "org.apache.kafka.connect.cli.ConnectDistributed";
+        let process = Program::start(stage, &["connect", "--config"], class, &properties)?;
+        let (began, worker) = (process.began, Self { process, address });
         let is_healthy =
             || worker.call("GET", "/health", "").is_ok_and(|health| health["status"] == "healthy");
         wait_for("the worker's start", Duration::from_millis(10), &is_healthy)?;
@@ -127,13 +114,6 @@ impl Worker {
     }
 }
 
-impl Drop for Worker {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
-}
-
 /// Both workers get the same batch size, and Kafka's skips its slow scan for plug-ins.
 fn settings(broker: SocketAddr, listener: SocketAddr) -> String {
     let topics = ["config", "offset", "status"]
@@ -146,15 +126,4 @@ fn settings(broker: SocketAddr, listener: SocketAddr) -> String {
         topics.concat(),
         converters.concat()
     )
-}
-
-fn wait_for(what: &str, look: Duration, is_done: &dyn Fn() -> bool) -> Result<()> {
-    let began = Instant::now();
-    while !is_done() {
-        if began.elapsed() > TIME_MAX {
-            return Err(Failure::Other(format!("{what} did not finish within {TIME_MAX:?}")));
-        }
-        thread::sleep(look);
-    }
-    Ok(())
 }

@@ -11,8 +11,10 @@ mod flush;
 mod latency;
 mod many_partitions;
 mod memory;
+mod mirror;
 mod partitions;
 mod produce;
+mod program;
 mod rebalance;
 mod recompress;
 mod requests;
@@ -141,6 +143,7 @@ pub(crate) fn all() -> Vec<Scenario> {
     all.extend(client::scenarios());
     all.extend(streams::scenarios());
     all.push(connect::scenario());
+    all.extend(mirror::scenarios());
     all.extend(cluster::scenarios());
     all.extend(many_partitions::scenarios());
     all

@@ -5,10 +5,11 @@ use std::net::SocketAddr;
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use klamm_protocol::messages::metadata_request::MetadataRequestTopic;
+use klamm_protocol::messages::metadata_response::MetadataResponseTopic;
 use klamm_protocol::messages::{DescribeQuorumRequest, MetadataRequest};
 
-use super::Connection;
 use super::topic::patiently;
+use super::{Connection, Topic};
 use crate::failure::{Failure, Result, accepted};
 
 const METADATA_VERSION: i16 = 12;
@@ -22,8 +23,13 @@ pub(crate) struct PartitionState {
     pub(crate) in_sync: usize,
 }
 
-/// The partitions of a topic, by index.
-pub(crate) fn partition_states(connection: &mut Connection, topic: &str) -> Result<Vec<PartitionState>> {
+/// Looks up a topic that another program has created.
+pub(crate) fn find_topic(address: SocketAddr, name: &str) -> Result<Topic> {
+    let found = describe(&mut Connection::open(address)?, name)?;
+    Ok(Topic { name: name.to_owned(), id: found.topic_id, partitions: found.partitions.len() as i32 })
+}
+
+fn describe(connection: &mut Connection, topic: &str) -> Result<MetadataResponseTopic<'static>> {
     let wanted = MetadataRequestTopic { name: Some(topic.into()), ..Default::default() };
     let request = MetadataRequest {
         topics: Some(vec![wanted]),
@@ -31,8 +37,14 @@ pub(crate) fn partition_states(connection: &mut Connection, topic: &str) -> Resu
         ..Default::default()
     };
     let mut response = connection.call(&request, METADATA_VERSION)?;
-    let mut topic = response.topics.pop().ok_or_else(|| Failure::Other("no topic in the answer".into()))?;
+    let topic = response.topics.pop().ok_or_else(|| Failure::Other("no topic in the answer".into()))?;
     accepted("Metadata", topic.error_code)?;
+    Ok(topic)
+}
+
+/// The partitions of a topic, by index.
+pub(crate) fn partition_states(connection: &mut Connection, topic: &str) -> Result<Vec<PartitionState>> {
+    let mut topic = describe(connection, topic)?;
     topic.partitions.sort_by_key(|partition| partition.partition_index);
     let state = |partition: &_| {
         let klamm_protocol::messages::metadata_response::MetadataResponsePartition {
