@@ -70,6 +70,7 @@ const COMMANDS: &[&[&str]] = &[
     &["broker", "log-dirs"],
     &["log"],
     &["log", "dump"],
+    &["log", "verify"],
     &["settings"],
     &["random-uuid"],
     &["completions"],

@@ -44,6 +44,7 @@ const PROGRAMS: &[(&str, &[&str])] = &[
             "registry",
             "console",
             "remote",
+            "replica",
             "security",
             "log",
             "net",

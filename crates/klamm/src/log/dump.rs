@@ -117,7 +117,7 @@ impl Dump {
 }
 
 /// Whether the files of a partition agree with each other.
-fn verify_folder(report: &mut Report, folder: &Path) -> Result<(), Failure> {
+pub(super) fn verify_folder(report: &mut Report, folder: &Path) -> Result<(), Failure> {
     let findings = verify(&RealDisk, folder).map_err(|error| Failure::new(error.to_string()))?;
     findings.iter().try_for_each(|finding| report.problem(format!("{}/{finding}", folder.display())))
 }

@@ -1,5 +1,6 @@
-//! `klamm log`: the files of a broker, without a broker.
+//! `klamm log`: the files of a broker, and its segments in tiered storage.
 
+mod catalog;
 mod checkpoint;
 mod dump;
 mod findings;
@@ -7,8 +8,11 @@ mod index;
 mod record_text;
 mod segment;
 mod snapshot;
+mod verify;
 
 use clap::Subcommand;
+
+pub(crate) use catalog::read_catalog;
 
 use crate::failure::Failure;
 
@@ -16,12 +20,14 @@ use crate::failure::Failure;
 #[derive(Debug, Subcommand)]
 pub(crate) enum LogCommand {
     Dump(dump::Dump),
+    Verify(verify::Verify),
 }
 
 impl LogCommand {
     pub(crate) fn run(&self) -> Result<(), Failure> {
         match self {
             Self::Dump(command) => command.run(),
+            Self::Verify(command) => crate::block_on(command.run()),
         }
     }
 }

@@ -13,6 +13,7 @@ use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::table::Table;
+use crate::topic::tiers::Tiers;
 use crate::topic::{nearest_topic, topics_matching};
 
 const EXAMPLES: &str = "\
@@ -21,7 +22,7 @@ Examples:
   klamm topic describe --under-replicated
   klamm topic describe orders --json";
 
-/// Show the partitions of topics, their leaders and replicas, and the topics' own settings
+/// Show the partitions of topics, their leaders and replicas, the topics' own settings, and sizes of tiers
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Describe {
@@ -53,11 +54,14 @@ impl Describe {
         let admin = self.connection.admin()?;
         let (topics, missing) = self.topics(&admin).await?;
         let described = with_settings(&admin, topics).await?;
+        let tiered: Vec<_> =
+            described.iter().filter(|it| self.shows_tiers(it)).map(|(topic, _)| &**topic).collect();
+        let tiers = Tiers::of(&tiered, &admin, &self.connection).await;
         let mut output = Output::stdout();
         if self.json {
-            output.json(&described.iter().map(|topic| self.as_json(topic)).collect())?;
+            output.json(&described.iter().map(|topic| self.as_json(topic, &tiers)).collect())?;
         } else {
-            described.iter().try_for_each(|topic| self.print(&mut output, topic))?;
+            described.iter().try_for_each(|topic| self.print(&mut output, topic, &tiers))?;
         }
         output.flush()?;
         missing
@@ -91,7 +95,19 @@ impl Describe {
         self.under_replicated || self.unavailable
     }
 
-    fn print(&self, output: &mut Output, (topic, settings): &Described) -> Result<(), Failure> {
+    /// The filters are for emergencies, when sizes would be slow to get.
+    fn shows_tiers(&self, (_, settings): &Described) -> bool {
+        let setting = settings.iter().find(|entry| entry.name == "remote.storage.enable");
+        let value = setting.and_then(|entry| entry.value.as_deref());
+        !self.is_filtered() && value.is_some_and(|value| value.eq_ignore_ascii_case("true"))
+    }
+
+    fn print(
+        &self,
+        output: &mut Output,
+        described @ (topic, settings): &Described,
+        tiers: &Tiers,
+    ) -> Result<(), Failure> {
         let mut table = Table::new(&[">PARTITION", ">LEADER", ">EPOCH", "REPLICAS", "IN SYNC", "OFFLINE"]);
         let wanted: Vec<&Partition> =
             topic.partitions.iter().filter(|partition| self.is_wanted(partition)).collect();
@@ -110,13 +126,14 @@ impl Describe {
         }
         let settings = settings.iter().map(|entry| format!("  {}={}", entry.name, shown_value(entry)));
         output.line(format!("{}  id {}{}", topic.name, topic.id, settings.collect::<String>()))?;
-        output.line(table.render())
+        output.line(table.render())?;
+        if self.shows_tiers(described) { output.line(tiers.table(topic).render()) } else { Ok(()) }
     }
 
-    fn as_json(&self, (topic, settings): &Described) -> Value {
+    fn as_json(&self, described @ (topic, settings): &Described, tiers: &Tiers) -> Value {
         let partitions = topic.partitions.iter().filter(|partition| self.is_wanted(partition));
         let settings = settings.iter().map(|entry| (entry.name.clone(), entry.value.clone().into()));
-        json!({
+        let mut json = json!({
             "name": *topic.name,
             "id": topic.id.to_string(),
             "internal": topic.is_internal,
@@ -129,7 +146,11 @@ impl Describe {
                 "isr": partition.isr,
                 "offline": partition.offline,
             })).collect::<Value>(),
-        })
+        });
+        if self.shows_tiers(described) {
+            tiers.add_to(&mut json["partitions"], topic);
+        }
+        json
     }
 }
 

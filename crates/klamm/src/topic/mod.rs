@@ -11,6 +11,7 @@ mod nearest;
 mod offsets;
 mod partitions;
 mod size;
+mod tiers;
 
 use clap::Subcommand;
 

@@ -8,6 +8,7 @@ mod groups;
 mod registry;
 mod released;
 mod streams;
+mod tiered;
 mod transactions;
 mod transport;
 

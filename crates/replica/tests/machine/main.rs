@@ -4,3 +4,4 @@
 mod leader;
 mod network;
 mod partition;
+mod tier;

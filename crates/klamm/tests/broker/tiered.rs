@@ -1,0 +1,335 @@
+//! Tiered storage in a folder. These are the scenarios of Kafka's tiered storage tests that one broker can play.
+
+use std::fs;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use klamm_client::{Producer, ProducerConfig, ProducerRecord};
+use serde_json::Value;
+use tempfile::TempDir;
+
+use crate::Broker;
+use crate::binary::{Run, command};
+use crate::groups::start_quick;
+
+/// A broker with two log directories, its store, and the topic `t`.
+struct Tiered {
+    broker: Broker,
+    root: TempDir,
+}
+
+impl Tiered {
+    fn start(settings: &[&str]) -> Self {
+        let root = tempfile::tempdir().unwrap();
+        fs::create_dir(root.path().join("store")).unwrap();
+        let broker = launch(root.path());
+        let small = ["internal.segment.bytes=4000", "index.interval.bytes=100", "retention.ms=-1"];
+        let configs = small.iter().chain(settings).flat_map(|setting| ["--config", *setting]);
+        broker.out(&["topic", "create", "t"].into_iter().chain(configs).collect::<Vec<_>>());
+        Self { broker, root }
+    }
+
+    /// Kills the broker, lets `meanwhile` change the partition's folder, and starts it again.
+    fn crash(self, meanwhile: impl FnOnce(&Path)) -> Self {
+        let folder = self.folder();
+        drop(self.broker);
+        meanwhile(&folder);
+        Self { broker: launch(self.root.path()), root: self.root }
+    }
+
+    /// Record n has the timestamp 1000 + n.
+    fn produce(&self, numbers: Range<i64>) {
+        let line = |n| format!("{{\"key\":\"{n}\",\"value\":\"{n:0100}\",\"timestamp\":{}}}\n", 1000 + n);
+        let arguments = ["produce", "t", "--json", "--property", "batch.size=600"];
+        let run = self.broker.klamm_with_input(&arguments, numbers.map(line).collect::<String>().as_bytes());
+        assert_eq!(run.code, 0, "{}", run.err);
+    }
+
+    fn consume(&self, options: &[&str]) -> Vec<i64> {
+        let out = self.broker.klamm(&[&["consume", "t"], options].concat()).out;
+        out.lines().map(|line| line.parse().unwrap()).collect()
+    }
+
+    fn assert_holds(&self, numbers: Range<i64>) {
+        assert_eq!(self.consume(&["--from-beginning", "-e"]), Vec::from_iter(numbers));
+    }
+
+    fn set(&self, settings: &[&str]) {
+        self.broker.out(&[&["config", "set", "--topic", "t"], settings].concat());
+    }
+
+    fn json(&self, arguments: &[&str]) -> Value {
+        serde_json::from_str::<Value>(&self.broker.out(&[arguments, &["--json"]].concat())).unwrap()[0].take()
+    }
+
+    fn first_offset(&self) -> i64 {
+        self.json(&["topic", "offsets", "t"])["first"].as_i64().unwrap()
+    }
+
+    fn folder(&self) -> PathBuf {
+        ["one/t-0", "two/t-0"].map(|it| self.root.path().join(it)).into_iter().find(|it| it.exists()).unwrap()
+    }
+
+    fn local_segments(&self) -> Vec<i64> {
+        let base = |path: &PathBuf| path.file_name()?.to_str()?.strip_suffix(".log")?.parse().ok();
+        entries(&self.folder()).iter().filter_map(base).collect()
+    }
+
+    fn remote_segments(&self) -> Vec<PathBuf> {
+        (0..3).fold(vec![self.root.path().join("store")], |above, _| {
+            above.iter().flat_map(|it| entries(it)).collect()
+        })
+    }
+
+    fn wait_for_eviction(&self) {
+        until("one local segment", || matches!(self.local_segments()[..], [base] if base > 0));
+    }
+
+    fn verify(&self) -> Run {
+        let folder = format!("klamm.remote.folder={}/store", self.root.path().display());
+        self.broker.klamm(&[
+            "log",
+            "verify",
+            "--remote",
+            "--set",
+            "klamm.remote.store=folder",
+            "--set",
+            &folder,
+        ])
+    }
+}
+
+const TIERED: &[&str] = &["remote.storage.enable=true", "local.retention.bytes=1"];
+
+fn launch(root: &Path) -> Broker {
+    let root = root.display();
+    let settings = [
+        &*format!("log.dirs={root}/one,{root}/two"),
+        &format!("klamm.remote.folder={root}/store"),
+        "klamm.remote.store=folder",
+        "klamm.remote.object.bytes=2048",
+        "klamm.remote.sweep.interval.ms=100",
+        "remote.log.storage.system.enable=true",
+        "remote.log.manager.task.interval.ms=30",
+        "rlmm.config.remote.log.metadata.topic.num.partitions=2",
+        "transaction.state.log.num.partitions=1",
+        "share.coordinator.state.topic.num.partitions=1",
+        "group.share.min.heartbeat.interval.ms=100",
+        "group.share.heartbeat.interval.ms=100",
+        "log.cleaner.backoff.ms=30",
+    ];
+    Broker::start_with(&settings.map(|setting| ["--set", setting]).concat())
+}
+
+fn entries(folder: &Path) -> Vec<PathBuf> {
+    let mut paths: Vec<_> =
+        fs::read_dir(folder).into_iter().flatten().flatten().map(|it| it.path()).collect();
+    paths.sort();
+    paths
+}
+
+fn until(what: &str, holds: impl Fn() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(90);
+    while !holds() {
+        assert!(Instant::now() < deadline, "waited in vain for {what}");
+        std::thread::sleep(Duration::from_millis(20));
+    }
+}
+
+#[test]
+fn evicted_records_are_found_by_offset_and_time_and_by_share_groups() {
+    let it = Tiered::start(TIERED);
+    it.produce(0..150);
+    it.wait_for_eviction();
+    it.assert_holds(0..150);
+    assert_eq!(it.consume(&["--from", "47", "--max-count", "2"]), [47, 48]);
+    for (time, offset) in [("@1000", 0), ("@1061", 61), ("@1149", 149)] {
+        assert_eq!(it.consume(&["--from", time, "--max-count", "1"]), [offset]);
+    }
+    it.broker.out(&["config", "set", "--group", "s", "share.auto.offset.reset=earliest"]);
+    assert_eq!(it.consume(&["--share", "s", "--max-count", "150"]), Vec::from_iter(0..150));
+    it.set(&["local.retention.ms=1"]);
+    until("the active segment to be rolled and evicted", || it.local_segments() == [150]);
+    assert_eq!(it.json(&["topic", "offsets", "t", "--at", "max-timestamp"])["offset"], 149);
+    let sizes = &it.json(&["topic", "describe", "t"])["partitions"][0];
+    assert!(sizes["local_bytes"] == 0 && sizes["remote_bytes"].as_u64() > Some(15_000), "{sizes}");
+    assert_eq!(sizes["remote_segments"], it.remote_segments().len());
+}
+
+#[tokio::test]
+async fn a_transaction_stays_aborted_across_tiers_directories_and_lost_checkpoints() {
+    let it = Tiered::start(TIERED);
+    let settings = [("bootstrap.servers", &*it.broker.address), ("transactional.id", "id")];
+    let producer = Producer::new(ProducerConfig::from_properties(settings).unwrap()).unwrap();
+    producer.init_transactions().await.unwrap();
+    // The first marker ends up in a later remote segment, the second in the local one.
+    for numbers in [0..70, 70..140] {
+        producer.begin_transaction().unwrap();
+        producer.send(ProducerRecord::new("t").value("-1")).await.unwrap().await.unwrap();
+        it.produce(numbers);
+        producer.abort_transaction().await.unwrap();
+    }
+    it.wait_for_eviction();
+    let other = if it.folder().ends_with("one/t-0") { "two" } else { "one" };
+    let other = it.root.path().join(other);
+    it.broker.out(&[
+        "partition",
+        "move-dir",
+        "t",
+        "--broker",
+        "1",
+        "--to",
+        other.to_str().unwrap(),
+        "--execute",
+    ]);
+    let committed = ["--from-beginning", "-e", "--read-committed"];
+    assert_eq!(it.consume(&committed), Vec::from_iter(0..140));
+    let it = it.crash(|folder| {
+        fs::write(folder.join("leader-epoch-checkpoint"), "damaged").unwrap();
+        fs::write(folder.with_file_name("log-start-offset-checkpoint"), "damaged").unwrap();
+    });
+    assert_eq!(it.consume(&committed), Vec::from_iter(0..140));
+}
+
+#[test]
+fn deleted_records_expired_segments_and_deleted_topics_leave_the_store() {
+    let it = Tiered::start(TIERED);
+    it.produce(0..200);
+    it.wait_for_eviction();
+    let first = it.remote_segments().remove(0);
+    it.broker.out(&["topic", "delete-records", "t", "--before", "42", "--execute"]);
+    until("the first segment to go", || !first.exists());
+    it.assert_holds(42..200);
+    fs::create_dir(&first).unwrap();
+    until("the sweep to remove a late upload", || !first.exists());
+    it.set(&["retention.bytes=8000"]);
+    until("retention by size", || it.first_offset() > 42);
+    let start = it.first_offset();
+    assert!((100..140).contains(&start), "8000 bytes and less than a segment more: {start}");
+    it.assert_holds(start..200);
+    it.set(&["retention.ms=1000"]);
+    until("retention by age", || it.remote_segments().is_empty() && it.local_segments() == [200]);
+    let it = it.crash(|_| ());
+    until("the log start to be found again", || it.first_offset() == 200);
+    it.set(&["retention.ms=-1"]);
+    it.produce(200..250);
+    until("a copy", || !it.remote_segments().is_empty());
+    it.broker.out(&["topic", "delete", "t"]);
+    until("the topic's folder to go", || !first.parent().unwrap().exists());
+}
+
+#[test]
+fn tiering_is_turned_on_paused_and_turned_off() {
+    let it = Tiered::start(&[]);
+    it.produce(0..100);
+    it.set(TIERED);
+    it.wait_for_eviction();
+    let refused = [
+        ("cleanup.policy=compact", "compacted topic"),
+        ("retention.bytes=0", "greater than retention.bytes"),
+        ("remote.copy.lag.bytes=2", "greater than local.retention.bytes"),
+        ("remote.log.copy.disable=true", "must be -2"),
+        ("remote.storage.enable=false", "remote.log.delete.on.disable=true"),
+    ];
+    for (setting, part) in refused {
+        let Run { code, err, .. } = it.broker.klamm(&["config", "set", "--topic", "t", setting]);
+        assert!(code == 1 && err.contains(part), "{setting}: {err}");
+    }
+    it.set(&["remote.log.copy.disable=true", "local.retention.bytes=-2"]);
+    let (copied, local_start) = (it.remote_segments(), it.local_segments()[0]);
+    it.produce(100..200);
+    it.assert_holds(0..200);
+    assert_eq!(it.remote_segments(), copied);
+    it.set(&["remote.storage.enable=false", "remote.log.delete.on.disable=true"]);
+    until("an empty store", || it.remote_segments().is_empty());
+    it.assert_holds(local_start..200);
+    it.set(&[TIERED, &["remote.log.copy.disable=false"]].concat());
+    it.wait_for_eviction();
+    it.crash(|_| ()).assert_holds(local_start..200);
+}
+
+#[test]
+fn a_topic_that_was_compacted_is_read_across_its_gaps() {
+    let it = Tiered::start(&["cleanup.policy=compact", "min.cleanable.dirty.ratio=0"]);
+    [0..100, 20..200].into_iter().for_each(|numbers| it.produce(numbers));
+    until("a compaction", || it.consume(&["--from-beginning", "-e"]).len() == 200);
+    it.set(&[TIERED, &["cleanup.policy=delete"]].concat());
+    it.wait_for_eviction();
+    it.assert_holds(0..200);
+    assert_eq!(it.consume(&["--from", "25", "--max-count", "1"]), [20]);
+}
+
+#[test]
+fn quotas_hold_copies_and_reads_back_until_they_are_raised() {
+    let it = Tiered::start(TIERED);
+    let limit = |what, bytes| {
+        it.broker.out(&[
+            "config",
+            "set",
+            "--cluster",
+            &format!("remote.log.manager.{what}.max.bytes.per.second={bytes}"),
+        ])
+    };
+    limit("copy", 1);
+    it.produce(0..200);
+    until("the first object", || !it.remote_segments().is_empty());
+    it.assert_holds(0..200);
+    assert_eq!(it.local_segments()[0], 0);
+    limit("copy", 1_000_000);
+    it.wait_for_eviction();
+    limit("fetch", 1);
+    assert!(it.consume(&["--from-beginning", "--timeout", "700ms"]).len() < 150);
+    limit("fetch", 1_000_000);
+    it.assert_holds(0..200);
+}
+
+#[test]
+fn verify_finds_damaged_and_missing_objects() {
+    let it = Tiered::start(TIERED);
+    it.produce(0..150);
+    it.wait_for_eviction();
+    let (sound, segments) = (it.verify(), it.remote_segments());
+    assert!(sound.code == 0 && sound.out.starts_with(&format!("t-0: {} sound", segments.len())), "{sound:?}");
+    let object = |segment: usize, kind| {
+        entries(&segments[segment])
+            .into_iter()
+            .find(|path| path.extension().is_some_and(|it| it == kind))
+            .unwrap()
+    };
+    for (path, at) in [(object(0, "log"), 100), (object(1, "index"), 7)] {
+        let mut bytes = fs::read(&path).unwrap();
+        bytes[at] ^= 1;
+        fs::write(path, bytes).unwrap();
+    }
+    fs::remove_file(object(2, "snapshot")).unwrap();
+    let Run { code, out, .. } = it.verify();
+    assert_eq!((code, out.matches("WRONG").count()), (1, 3), "{out}");
+    for part in [
+        ".log in the remote store is damaged",
+        ".index in the remote store is damaged",
+        ".snapshot is missing",
+    ] {
+        assert!(out.contains(part), "{out}");
+    }
+    assert!(it.broker.out(&["log", "verify", it.folder().to_str().unwrap()]).ends_with("t-0\n"));
+}
+
+#[test]
+fn a_broker_without_a_store_says_what_to_set() {
+    let data = tempfile::tempdir().unwrap();
+    let start = [
+        "start",
+        "-l",
+        "127.0.0.1:0",
+        "-d",
+        data.path().to_str().unwrap(),
+        "-s",
+        "remote.log.storage.system.enable=true",
+    ];
+    let Run { code, err, .. } = command(&start).output().unwrap().into();
+    assert!(code == 1 && err.contains("set klamm.remote.store"), "{err}");
+    let Run { code, err, .. } =
+        start_quick(data.path(), &[]).klamm(&["topic", "create", "t", "--config", TIERED[0]]);
+    assert!(code == 1 && err.contains("set remote.log.storage.system.enable=true"), "{err}");
+}

@@ -1,0 +1,98 @@
+//! The folder store, and what the clouds' clients send to a local server that refuses them.
+
+use std::fs;
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
+use std::sync::Arc;
+use std::thread::JoinHandle;
+
+use klamm_config::{Layers, RemoteConfig};
+use klamm_log::remote::{RemoteStore, StoreError};
+
+fn open(settings: &[(&str, &str)]) -> Result<Arc<dyn RemoteStore>, String> {
+    let values = settings.iter().map(|(name, value)| (format!("klamm.remote.{name}"), value.to_string()));
+    klamm_remote::open(&RemoteConfig::new(&Layers::new(values.collect()).unwrap()))
+        .map_err(|error| error.to_string())
+}
+
+/// Returns the URL of a server that refuses one request, and later the request's head.
+fn refusing_server() -> (String, JoinHandle<String>) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let serve = move || {
+        let (mut socket, _) = listener.accept().unwrap();
+        let head =
+            BufReader::new(&socket).lines().map(Result::unwrap).take_while(|line| !line.is_empty()).collect();
+        socket.write_all(b"HTTP/1.1 403 Forbidden\r\ncontent-length: 0\r\n\r\n").unwrap();
+        head
+    };
+    (url, std::thread::spawn(serve))
+}
+
+#[tokio::test]
+async fn a_folder_is_removed_with_half_written_files_and_without_its_namesakes() {
+    let root = tempfile::tempdir().unwrap();
+    let store =
+        open(&[("store", "folder"), ("folder", root.path().to_str().unwrap()), ("prefix", "/p/")]).unwrap();
+    for key in ["c/a/x", "c/ab/x"] {
+        store.put(key, "content".into()).await.unwrap();
+    }
+    fs::write(root.path().join("p/c/a/y#1"), "half").unwrap();
+    store.remove_folder("c/a").await.unwrap();
+    store.remove_folder("c/a").await.unwrap();
+    assert_eq!(store.folders("c").await.unwrap(), ["ab"]);
+    assert_eq!(store.folders("other").await, Ok(Vec::new()));
+    assert_eq!(store.get("c/ab/x", 3..6).await.unwrap(), "ten");
+    assert_eq!(store.get("c/a/x", 0..1).await, Err(StoreError::Missing("c/a/x".to_owned())));
+}
+
+#[tokio::test]
+async fn credentials_come_from_a_file_and_stay_out_of_errors() {
+    let profiles = "\u{feff}[default]\r\naws_access_key_id = mine\r\nAWS_SECRET_ACCESS_KEY=hidden\r\n\r\n[other]\r\naws_access_key_id=theirs\r\n";
+    let files: [(_, Vec<u8>, _); 3] = [
+        ("s3", profiles.into(), "Credential=mine/"),
+        ("s3", profiles.encode_utf16().flat_map(u16::to_le_bytes).collect(), "Credential=mine/"),
+        ("azure", "account_name=mine\nsas_token=sv=1&sig=hidden".into(), "sig=hidden"),
+    ];
+    for (kind, content, sent) in files {
+        let (file, (url, request)) = (tempfile::NamedTempFile::new().unwrap(), refusing_server());
+        fs::write(&file, content).unwrap();
+        let settings = [
+            ("store", kind),
+            ("bucket", "b"),
+            ("endpoint", &url),
+            ("credentials.file", file.path().to_str().unwrap()),
+        ];
+        let store = open(&settings).unwrap();
+        let error = store.get("key", 0..1).await.unwrap_err().to_string();
+        assert!(request.join().unwrap().contains(sent), "{kind}");
+        assert!(error.starts_with(&format!("cannot read key in bucket b at {url}: ")), "{error}");
+        assert!(error.contains("403") && !error.contains("hidden"), "{error}");
+    }
+}
+
+#[test]
+fn wrong_settings_are_named() {
+    let (url, _) = refusing_server();
+    let right = [
+        ("store", "s3"),
+        ("bucket", "b"),
+        ("endpoint", &url),
+        ("access.key.id", "a"),
+        ("secret.access.key", "s"),
+    ];
+    assert!(open(&right).is_ok());
+    let wrong = [
+        (("store", "S4"), "set klamm.remote.store to"),
+        (("store", "folder"), "klamm.remote.folder must be set"),
+        (("store", "gcs"), "no credentials"),
+        (("bucket", "b/path"), "klamm.remote.prefix"),
+        (("endpoint", &url["http://".len()..]), "http:// or https://"),
+        (("ca.file", "Cargo.toml"), "no certificate"),
+        (("credentials.file", "src/lib.rs"), "src/lib.rs: line 1 is not name=value"),
+    ];
+    for (setting, part) in wrong {
+        let error = open(&[&right[..], &[setting]].concat()).err().unwrap_or_default();
+        assert!(error.contains(part), "{setting:?}: {error}");
+    }
+}
