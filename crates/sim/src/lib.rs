@@ -23,6 +23,7 @@ mod run;
 mod schedule;
 mod shape;
 mod shrink;
+mod store;
 mod suite;
 mod trace;
 mod workload;

@@ -12,6 +12,7 @@ use klamm_broker::{FormatOptions, InitialControllers, Server};
 use klamm_config::load::{Loaded, Options, load};
 use klamm_log::disk::Disk;
 use klamm_log::disk::simulated::SimulatedDisk;
+use klamm_log::remote::RemoteStore;
 
 use crate::clock::WallClock;
 use crate::disk::ProcessDisk;
@@ -49,6 +50,8 @@ pub(crate) struct Machine {
     pub(crate) settings: Vec<String>,
     /// Where it listens, if the settings do not say; nor where its data is, then.
     pub(crate) listen: Option<String>,
+    /// The remote store, if the node has tiered storage.
+    pub(crate) store: Option<Arc<dyn RemoteStore>>,
     /// The running process, or the last one.
     pub(crate) process: Arc<Process>,
 }
@@ -58,10 +61,10 @@ impl Machine {
     pub(crate) fn start(&mut self) -> impl Future<Output = Result<Server, String>> + use<> {
         let process = Process::begin(self.schedule.clone());
         self.process = process.clone();
-        let (loaded, environment) = (self.loaded(), self.environment());
+        let (loaded, environment, store) = (self.loaded(), self.environment(), self.store.clone());
         async move {
             let loaded = loaded?;
-            wait(&process, move || klamm_broker::start(loaded, environment)).await
+            wait(&process, move || klamm_broker::start_with_store(loaded, environment, store)).await
         }
     }
 

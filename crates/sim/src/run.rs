@@ -20,6 +20,7 @@ use crate::process::DISK_DELAY_MS_MAX;
 use crate::random::Dice;
 use crate::schedule::{Misfortune, Schedule, Without};
 use crate::shape::{LOG_DIRS, Layout, Shape, broker_address};
+use crate::store::Store;
 use crate::suite::Suite;
 use crate::trace::{Recorded, Trace};
 use crate::workload::{self, Workload};
@@ -101,8 +102,9 @@ impl Run {
         let schedule = Schedule::draw(&dice, scenario, is_durable);
         let has_dynamic_voters = shape != Shape::One && Dice::new(seed, "quorum").percent(50);
         let layout = Layout { shape, has_dynamic_voters, is_durable };
-        let workload = Workload::new(seed, suite, layout, net.clone(), checks.clone(), trace.clone());
-        let machine = |node| machine(seed, layout, node, is_durable, &net, &trace, &plants);
+        let store = suite.is_tiered().then(|| Store::new(seed, plants.clone(), trace.clone()));
+        let workload = Workload::new(seed, suite, layout, net.clone(), checks.clone(), trace.clone(), store);
+        let machine = |node| machine(seed, node, &workload, &plants);
         let machines = (0..shape.nodes()).map(machine).collect();
         let cluster = Cluster::new(machines, net.clone(), checks.clone(), trace.clone(), dice, is_durable);
         Self { cluster, net, workload, checks, trace, schedule, without, is_durable }
@@ -144,6 +146,7 @@ impl Run {
         if self.trace.is_violated() {
             return Ok(());
         }
+        self.workload.store.iter().for_each(Store::heal);
         // Transactions time out by the wall clock, as in Kafka: no clock may stay behind the start of one.
         self.cluster.machines().for_each(|machine| machine.clock.set_ahead(self.schedule.clock_jumps_ms()));
         match self.schedule.ends_gently {
@@ -294,7 +297,8 @@ impl Run {
     /// All nodes are stopped and were in sync, and nobody has produced since.
     fn compare_replicas(&self) -> Result<(), String> {
         for partition in workload::partitions() {
-            self.compare(&partition.to_string(), true)?;
+            // A tiered replica may have no local batch left to tell its end.
+            self.compare(&partition.to_string(), self.workload.store.is_none())?;
         }
         for topic in ["__consumer_offsets", "__transaction_state", "__share_group_state"] {
             (0..2).try_for_each(|index| self.compare(&format!("{topic}-{index}"), false))?;
@@ -322,18 +326,12 @@ async fn look(checks: Checks) {
     }
 }
 
-fn machine(
-    seed: u64,
-    layout: Layout,
-    node: usize,
-    is_durable: bool,
-    net: &Net,
-    trace: &Trace,
-    plants: &Plants,
-) -> Machine {
+fn machine(seed: u64, node: usize, workload: &Workload, plants: &Plants) -> Machine {
+    let Workload { layout, net, trace, store, .. } = workload;
     let dice = Dice::new(seed, &format!("machine {node}"));
-    let mut settings = layout.settings(node, is_durable && !plants.ignores_flushing());
+    let mut settings = layout.settings(node, layout.is_durable && !plants.ignores_flushing());
     settings.extend(plants.settings());
+    settings.extend(store.iter().flat_map(|_| workload.tier_settings()));
     let options = Options { seed: dice.next(), capacity_bytes: CAPACITY_BYTES, ..Options::default() };
     Machine {
         node,
@@ -346,6 +344,7 @@ fn machine(
         schedule: Dice::new(seed, &format!("schedule {node}")),
         settings,
         listen: (layout.shape == Shape::One).then(|| broker_address(node)),
+        store: store.clone().map(|store| Arc::new(store) as _),
         process: Arc::default(),
         dice,
     }

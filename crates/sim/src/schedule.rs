@@ -90,7 +90,7 @@ impl Schedule {
     /// Draws the schedule of a run.
     pub(crate) fn draw(dice: &Dice, scenario: &Scenario, is_durable: bool) -> Self {
         let (nodes, focus) = (scenario.shape.nodes(), scenario.focus);
-        let may_lose_records = nodes == 1 && scenario.suite == Suite::Records;
+        let may_lose_records = nodes == 1 && matches!(scenario.suite, Suite::Records | Suite::Tiered);
         let promises_all = is_durable || nodes == 1;
         let power_losses = (!promises_all && (focus == Focus::Unflushed || dice.percent(50))).then_some(1);
         let has_disk_faults = power_losses.is_none();

@@ -13,11 +13,24 @@ pub enum Suite {
     Shares,
     /// A Streams application with exactly-once, in a streams group.
     Streams,
+    /// The clients of `records` on tiered topics, with a store that fails.
+    Tiered,
+    /// The clients of `transactions` on tiered topics.
+    #[value(alias = "tieredtransactions")]
+    TieredTransactions,
 }
 
 impl Suite {
     /// All suites.
-    pub const ALL: [Self; 5] = [Self::Records, Self::Transactions, Self::Groups, Self::Shares, Self::Streams];
+    pub const ALL: [Self; 7] = [
+        Self::Records,
+        Self::Transactions,
+        Self::Groups,
+        Self::Shares,
+        Self::Streams,
+        Self::Tiered,
+        Self::TieredTransactions,
+    ];
 
     /// Returns the suite of a seed when none is asked for: they take turns.
     pub fn of_seed(seed: u64) -> Self {
@@ -26,6 +39,11 @@ impl Suite {
 
     /// Whether its records are written in transactions.
     pub(crate) fn is_transactional(self) -> bool {
-        matches!(self, Self::Transactions | Self::Streams)
+        matches!(self, Self::Transactions | Self::Streams | Self::TieredTransactions)
+    }
+
+    /// Whether its topics are tiered.
+    pub(crate) fn is_tiered(self) -> bool {
+        matches!(self, Self::Tiered | Self::TieredTransactions)
     }
 }

@@ -7,6 +7,7 @@
 mod disk;
 mod groups;
 mod rewrite;
+mod store;
 mod table;
 mod transactions;
 mod wire;

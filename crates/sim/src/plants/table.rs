@@ -134,6 +134,14 @@ plants! {
         "a fenced Streams instance commits its transaction";
     AbortedCounted, "aborted-counted", Streams, One, Mixed,
         "a Streams application processes aborted records";
+    FinishedBeforeUpload, "finished-before-upload", Tiered, One, Mixed,
+        "a segment counts as copied before all its objects are stored";
+    LiveSegmentRemoved, "live-segment-removed", Tiered, One, Mixed,
+        "the removal of a remote segment takes its neighbours along";
+    OrphanLeft, "orphan-left", Tiered, One, Mixed,
+        "an object of a deleted segment stays in the store";
+    RemoteAbortForgotten, "remote-abort-forgotten", TieredTransactions, One, Mixed,
+        "a fetch from the store misses an aborted transaction";
 }
 
 impl Plant {

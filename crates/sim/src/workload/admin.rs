@@ -52,7 +52,7 @@ pub(crate) async fn create_topics(workload: &Workload, admin: &Admin) -> Result<
     let topic = |name: &&str| NewTopic {
         partitions: Some(PARTITIONS),
         replication_factor: Some(workload.shape.replicas() as i16),
-        configs: configs.clone(),
+        configs: configs.clone().into_iter().chain(workload.tiered_topic()).collect(),
         ..NewTopic::new(*name)
     };
     let topics: Vec<_> = TOPICS.iter().map(topic).collect();

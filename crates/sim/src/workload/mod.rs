@@ -12,6 +12,7 @@ mod readers;
 mod remade;
 mod sharers;
 mod streams;
+mod tier;
 mod writers;
 
 use std::collections::BTreeSet;
@@ -27,6 +28,7 @@ use crate::check::Checks;
 use crate::network::{Host, Net, Party};
 use crate::random::Dice;
 use crate::shape::{Layout, Shape};
+use crate::store::Store;
 use crate::suite::Suite;
 use crate::trace::Trace;
 
@@ -63,6 +65,8 @@ pub(crate) struct Workload {
     pub(crate) checks: Checks,
     /// Where they note what they did.
     pub(crate) trace: Trace,
+    /// The remote store, if the topics are tiered.
+    pub(crate) store: Option<Store>,
     stopping: Arc<AtomicBool>,
     next_client: Arc<AtomicU64>,
 }
@@ -89,7 +93,7 @@ fn clients(suite: Suite) -> &'static [Kind] {
     const A: Kind = Writer(writers::IDS[0]);
     const B: Kind = Writer(writers::IDS[1]);
     match suite {
-        Suite::Records => &[
+        Suite::Records | Suite::Tiered => &[
             Producer(0),
             Producer(1),
             Producer(2),
@@ -102,7 +106,9 @@ fn clients(suite: Suite) -> &'static [Kind] {
             Operator,
             Remaker,
         ],
-        Suite::Transactions => &[A, A, B, Copier, Copier, CommittedReader, Operator],
+        Suite::Transactions | Suite::TieredTransactions => {
+            &[A, A, B, Copier, Copier, CommittedReader, Operator]
+        }
         Suite::Groups => &[
             Producer(0),
             Member("group-a"),
@@ -131,11 +137,12 @@ impl Workload {
         net: Net,
         checks: Checks,
         trace: Trace,
+        store: Option<Store>,
     ) -> Self {
         let dice = Dice::new(seed, "workload");
         let shape = layout.shape;
         let (stopping, next_client) = (Arc::default(), Arc::default());
-        Self { dice, seed, suite, layout, shape, net, checks, trace, stopping, next_client }
+        Self { dice, seed, suite, layout, shape, net, checks, trace, store, stopping, next_client }
     }
 
     /// Starts the clients but those left out. They end some time after [`Workload::stop`].

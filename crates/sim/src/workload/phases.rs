@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::admin::{self, Admin};
-use super::{Workload, committed, copiers, members, readers, sharers, streams, writers};
+use super::{Workload, committed, copiers, members, readers, sharers, streams, tier, writers};
 use crate::suite::Suite;
 
 /// How long a cluster may take to become well, and how often that is checked.
@@ -18,8 +18,8 @@ impl Workload {
         let admin = Admin::open(self).ok_or("no client")?;
         admin::create_topics(self, &admin).await?;
         match self.suite {
-            Suite::Records | Suite::Groups => return Ok(()),
-            Suite::Transactions => writers::prepare(self, &admin).await?,
+            Suite::Records | Suite::Tiered | Suite::Groups => return Ok(()),
+            Suite::Transactions | Suite::TieredTransactions => writers::prepare(self, &admin).await?,
             Suite::Shares => sharers::prepare(self, &admin).await?,
             Suite::Streams => streams::prepare(self, &admin).await?,
         }
@@ -31,9 +31,9 @@ impl Workload {
     /// Lets new clients finish the work of those that have ended.
     pub(crate) async fn catch_up(&self) -> Result<(), String> {
         match self.suite {
-            Suite::Records | Suite::Shares => Ok(()),
+            Suite::Records | Suite::Tiered | Suite::Shares => Ok(()),
             Suite::Groups => members::converge(self).await,
-            Suite::Transactions | Suite::Streams => tokio::select! {
+            Suite::Transactions | Suite::TieredTransactions | Suite::Streams => tokio::select! {
                 biased;
                 audited = committed::audit(self) => audited,
                 never = self.process() => never,
@@ -44,6 +44,9 @@ impl Workload {
     /// Waits until all replicas are in sync, and reads everything once more.
     pub(crate) async fn audit(&self) -> Result<(), String> {
         admin::wait_for_sync(self).await?;
+        if let Some(store) = &self.store {
+            tier::audit(self, store).await?;
+        }
         if self.suite.is_transactional() {
             return committed::audit(self).await;
         }

@@ -39,7 +39,7 @@ pub(super) async fn run(workload: Workload) {
 
 /// One topic, from its making to its deletion. Returns whether both are certain.
 async fn live(workload: &Workload, admin: &Admin, topic: &str, life: u32) -> bool {
-    let new = NewTopic { partitions: Some(1), ..NewTopic::new(topic) };
+    let new = NewTopic { partitions: Some(1), configs: workload.tiered_topic(), ..NewTopic::new(topic) };
     let created = admin.client().create_topics(&[new], false).await;
     let id = created.ok().and_then(|outcomes| outcomes.into_iter().next()?.1.ok()).map(|created| created.id);
     workload.trace.note(format_args!("{topic} is made for the time {life}: {}", id.is_some()));
