@@ -200,6 +200,9 @@ impl Driver {
                 self.fetch_from(node, asked, &metadata);
             }
         }
+        // A broker whose partitions are paused or gone must not keep its buffers.
+        let idle = self.nodes.iter_mut().filter(|(id, node)| !node.is_fetching && !held_up.contains(id));
+        idle.for_each(|(_, node)| node.frames = Default::default());
     }
 
     /// What is known of a topic's leaders ends with the topic.
