@@ -12,6 +12,10 @@ use tokio::time::{Instant, sleep_until};
 use crate::limits::RETRY_PAUSE;
 use crate::{Flow, Side};
 
+/// Intervals in place of MirrorMaker's default of ten minutes, for which a new topic would have no copy.
+const SOONER: [(&str, Duration); 2] =
+    [("refresh.topics", Duration::from_secs(10)), ("refresh.groups", Duration::from_secs(60))];
+
 /// The timer of one kind of periodic work. It is due at once, and sooner than its interval after a failure.
 pub(crate) struct Periodic {
     label: String,
@@ -22,7 +26,9 @@ pub(crate) struct Periodic {
 impl Periodic {
     /// Reads `NAME.enabled` and `NAME.interval.seconds`.
     pub(crate) fn new(flow: &Flow, name: &str) -> Result<Self, Error> {
-        let interval = flow.interval(name)?;
+        let is_set = flow.config.settings().contains_key(&format!("{name}.interval.seconds"));
+        let sooner = SOONER.iter().find(|it| it.0 == name && !is_set);
+        let interval = flow.interval(name)?.map(|interval| sooner.map_or(interval, |it| it.1));
         Ok(Self { label: format!("{flow}: {name}"), interval, due: interval.map(|_| Instant::now()) })
     }
 

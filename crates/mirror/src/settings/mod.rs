@@ -53,7 +53,12 @@ pub(crate) fn source() -> ConfigDef {
     ];
     connector(&[
         &filters,
-        &periodic("refresh.topics", "true", "600", "look for new topics and partitions"),
+        &periodic(
+            "refresh.topics",
+            "true",
+            "600",
+            "look for new topics and partitions (every 10 s unless set)",
+        ),
         &periodic("sync.topic.configs", "true", "600", "copy topic settings"),
         &periodic("sync.topic.acls", "true", "600", "copy topic ACLs"),
         &copies,
@@ -69,7 +74,7 @@ pub(crate) fn checkpoint() -> ConfigDef {
     ];
     connector(&[
         &filters,
-        &periodic("refresh.groups", "true", "600", "look for new groups"),
+        &periodic("refresh.groups", "true", "600", "look for new groups (every 60 s unless set)"),
         &periodic("emit.checkpoints", "true", "60", "write checkpoints"),
         &periodic("sync.group.offsets", "false", "60", "commit translated offsets on the target"),
         &[replicas("checkpoints"), syncs_location(), fixed_class(TOPIC_FILTER), metric_names()],

@@ -42,6 +42,7 @@ impl SourceConnector for MirrorSource {
             refresh: Periodic::new(&flow, "refresh.topics")?,
             configs: Periodic::new(&flow, "sync.topic.configs")?,
             acls: Periodic::new(&flow, "sync.topic.acls")?,
+            lacks_syncs_topic: flow.is_on("emit.offset-syncs.enabled"),
             context,
         };
         let problems = Box::pin(upkeep.refresh()).await?;
@@ -105,6 +106,7 @@ struct Upkeep {
     refresh: Periodic,
     configs: Periodic,
     acls: Periodic,
+    lacks_syncs_topic: bool,
 }
 
 impl Upkeep {
@@ -124,13 +126,14 @@ impl Upkeep {
     /// Creates missing topics and has the tasks reconfigured. Returns the problems with single topics.
     ///
     /// Tasks get only partitions that the target has: a write could create a topic with the wrong settings.
-    async fn refresh(&self) -> Result<Vec<String>, Error> {
+    async fn refresh(&mut self) -> Result<Vec<String>, Error> {
         let flow = &self.topics.flow;
         let (ready, mut problems) = self.topics.create_missing().await?;
-        if flow.is_on("emit.offset-syncs.enabled") {
+        if self.lacks_syncs_topic {
             let (side, topic) = flow.offset_syncs_topic();
-            if let Err(error) = ensure_internal_topic(flow, side, &topic, "offset-syncs").await {
-                problems.push(format!("{error}; see offset-syncs.topic.location"));
+            match ensure_internal_topic(flow, side, &topic, "offset-syncs").await {
+                Ok(()) => self.lacks_syncs_topic = false,
+                Err(error) => problems.push(format!("{error}; see offset-syncs.topic.location")),
             }
         }
         let names =

@@ -133,6 +133,10 @@ impl Observer {
             problems.extend(self.stored.read_syncs().await.err().map(|error| error.to_string()));
         }
         let mut targets = ranges(&self.topics.target, &copies, IsolationLevel::ReadCommitted).await?;
+        if self.flow().is_exactly_once() {
+            // The last offset of a copy is a transaction marker.
+            targets.values_mut().for_each(|it| it.end = it.start.max(it.end - 1));
+        }
         let (mut all, lag_max) = (Partitions::new(), self.flow().config.get("offset.lag.max")?);
         for (name, source) in sources {
             let target = targets.remove(&self.remote(&name)).unwrap_or_default();
