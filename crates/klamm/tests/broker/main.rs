@@ -5,6 +5,7 @@ mod access;
 mod binary;
 mod connect;
 mod groups;
+mod mirror;
 mod registry;
 mod released;
 mod streams;

@@ -1,6 +1,7 @@
 //! TLS and SASL through the binary: its broker, its commands and its certificates.
 
 mod hostile;
+mod mirror;
 mod nodes;
 mod oauth;
 mod registry;

@@ -27,7 +27,7 @@ pub(super) struct Node {
 /// The commands, with one file of client settings.
 pub(super) struct Client<'s> {
     site: &'s Site,
-    settings: String,
+    pub(super) settings: String,
 }
 
 impl Site {
