@@ -27,6 +27,8 @@ const COMMANDS: &[&[&str]] = &[
     &["mirror"],
     &["mirror", "status"],
     &["mirror", "offsets"],
+    &["mirror", "promote"],
+    &["mirror", "drill"],
     &["group"],
     &["group", "list"],
     &["group", "describe"],

@@ -12,6 +12,7 @@
 mod bandwidth;
 mod checkpoint;
 mod connector;
+pub mod exact;
 mod file;
 mod filter;
 mod flow;

@@ -36,6 +36,10 @@ impl Summary {
         Self { count: 1, sum: value as f64, min: value, max: value, last: value }
     }
 
+    pub(crate) fn repeated(value: i64, count: u64) -> Self {
+        Self { count, sum: value as f64 * count as f64, ..Self::of(value) }
+    }
+
     #[inline]
     pub(crate) fn and(self, later: Self) -> Self {
         match (self.count, later.count) {
@@ -110,14 +114,23 @@ pub(crate) struct TaskMetrics {
 
 impl TaskMetrics {
     pub(crate) fn new(flow: &Flow, class: &str, context: &SourceTaskContext) -> Result<Arc<Self>, Error> {
+        Self::of_task(flow, class, context.connector(), &context.task().to_string())
+    }
+
+    pub(crate) fn of_task(flow: &Flow, class: &str, connector: &str, task: &str) -> Result<Arc<Self>, Error> {
         let clusters = [("source", flow.source.clone()), ("target", flow.target.clone())];
-        let task = [("connector", context.connector().to_owned()), ("task", context.task().to_string())];
+        let task = [("connector", connector.to_owned()), ("task", task.to_owned())];
         let format = |name: &String| match name.as_str() {
             "new" => ("kafka_connect_plugins".to_owned(), [task.clone(), clusters.clone()].concat()),
             _ => (format!("kafka_connect_mirror_{}", class.to_lowercase()), clusters.to_vec()),
         };
         let formats = flow.config.get::<Vec<String>>("metric.names.formats")?.iter().map(format).collect();
         Ok(Arc::new(Self { formats, sensors: Mutex::default() }))
+    }
+
+    /// Drops the sensors of all other partitions.
+    pub(crate) fn retain(&self, is_kept: impl Fn(&TopicPartition) -> bool) {
+        self.sensors.lock().retain(|(_, partition, _), _| is_kept(partition));
     }
 
     pub(crate) fn record(

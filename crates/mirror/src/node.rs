@@ -58,6 +58,10 @@ impl Node {
         self.statuses.publish(status);
     }
 
+    pub(crate) fn expose(&self, metrics: Arc<dyn klamm_connect::MetricSource>) {
+        self.workers.expose_metrics(metrics);
+    }
+
     /// Returns the URL below which `/metrics` and `/health` are served.
     pub fn url(&self) -> Option<&str> {
         self.workers.url()

@@ -1,6 +1,10 @@
 //! `klamm mirror`: replication between clusters, described by a MirrorMaker 2 file.
 
+mod drill;
+mod exact;
+mod losses;
 mod offsets;
+mod promote;
 mod status;
 
 use std::path::PathBuf;
@@ -25,6 +29,8 @@ Examples:
   klamm mirror --config mm2.properties
   # only the flows into cluster B, with /metrics
   klamm mirror --config mm2.properties --clusters B --listen 127.0.0.1:9404
+  # the same offsets on the target, for a fail-over with `klamm mirror promote`
+  klamm mirror --config mm2.properties --exact
   klamm mirror status --config mm2.properties
 
 The smallest file:
@@ -43,6 +49,10 @@ pub(crate) struct Mirror {
     #[command(flatten)]
     file: FileOptions,
 
+    /// Keep topic names, offsets and group offsets identical, in read-only copies on a Klamm cluster
+    #[arg(long)]
+    exact: bool,
+
     /// Serve /metrics and /health at this address
     #[arg(short, long, value_name = "HOST:PORT")]
     listen: Option<String>,
@@ -52,6 +62,8 @@ pub(crate) struct Mirror {
 enum MirrorCommand {
     Status(status::Status),
     Offsets(offsets::Offsets),
+    Promote(promote::Promote),
+    Drill(drill::Drill),
 }
 
 #[derive(Args, Debug)]
@@ -79,7 +91,10 @@ impl Mirror {
 
     async fn dispatch(&self, output: &mut Output) -> Result<(), Failure> {
         match &self.command {
+            None if self.exact => exact::serve(&self.file, self.listen.as_deref()).await,
             None => self.serve().await,
+            Some(MirrorCommand::Promote(command)) => command.run(output).await,
+            Some(MirrorCommand::Drill(command)) => command.run(output).await,
             Some(MirrorCommand::Status(command)) => command.run(output).await,
             Some(MirrorCommand::Offsets(command)) => command.run(output).await,
         }

@@ -1,10 +1,12 @@
 //! `klamm mirror status`: the lag of topics, the checkpoints of groups, and what is not copied.
 
 use std::io::{self, IsTerminal};
+use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use klamm_mirror::{Flow, FlowStatus, GroupStatus, Observer, Skipped, TopicStatus};
+use klamm_mirror::exact::{Mirror, Report};
+use klamm_mirror::{FlowStatus, GroupStatus, Observer, Skipped, TopicStatus};
 use serde_json::{Value, json};
 
 use super::FileOptions;
@@ -41,21 +43,33 @@ pub(super) struct Status {
 }
 
 /// A flow whose status is read again and again.
-pub(super) struct Watched(Observer);
+pub(super) struct Watched {
+    observer: Observer,
+    pub(super) exact: Arc<Mirror>,
+}
 
 impl Watched {
-    pub(super) fn new(flow: &Flow) -> Result<Self, Failure> {
-        Ok(Self(Observer::new(flow)?))
+    /// Returns the enabled flows, and their ways back.
+    pub(super) fn all(file: &FileOptions) -> Result<Vec<Self>, Failure> {
+        let mirrors = file.exact_mirrors()?.into_iter();
+        mirrors.map(|exact| Ok(Self { observer: Observer::new(exact.flow())?, exact })).collect()
     }
 
-    pub(super) async fn status(&mut self) -> Result<FlowStatus, klamm_connect::Error> {
-        self.0.status().await
+    /// Reads a flow as an exact mirror if its target has such copies. `None` for a way back without any.
+    pub(super) async fn report(&mut self) -> Option<Report> {
+        let of_status = |status| Report { status, ..Report::default() };
+        let report = match self.exact.roles().await.is_ok_and(|roles| !roles.is_empty()) {
+            true => self.exact.report().await,
+            false if self.exact.is_enabled() => self.observer.status().await.map(of_status),
+            false => return None,
+        };
+        Some(report.unwrap_or_else(|error| of_status(FlowStatus::unknown(self.exact.flow(), &error))))
     }
 }
 
 impl Status {
     pub(super) async fn run(&self, output: &mut Output) -> Result<(), Failure> {
-        let mut flows = self.file.flows()?.iter().map(Watched::new).collect::<Result<Vec<_>, _>>()?;
+        let mut flows = Watched::all(&self.file)?;
         if !self.once && !self.json && io::stdout().is_terminal() {
             return watch(&mut flows, output).await;
         }
@@ -89,8 +103,7 @@ async fn watch(flows: &mut [Watched], output: &mut Output) -> Result<(), Failure
 async fn read(flows: &mut [Watched]) -> Result<Vec<FlowStatus>, Failure> {
     let mut statuses = Vec::new();
     for watched in flows {
-        let mut status =
-            watched.status().await.unwrap_or_else(|error| FlowStatus::unknown(watched.0.flow(), &error));
+        let Some(Report { mut status, .. }) = watched.report().await else { continue };
         status.topics.sort_by_key(|topic| topic.lag_ms.map(|ms| -ms / 10_000));
         statuses.push(status);
     }

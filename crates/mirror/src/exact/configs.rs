@@ -1,0 +1,145 @@
+//! Keeps the settings of copies like those of their sources.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::future::pending;
+
+use klamm_config::setting::Scope;
+use klamm_connect::{Context, Error};
+use klamm_protocol::messages::DescribeConfigsRequest;
+use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use klamm_protocol::messages::describe_configs_response::DescribeConfigsResult;
+use tokio::time::sleep;
+
+use super::Mirror;
+use super::fence::{FENCE, has_fence};
+use super::plan::{Step, Surveys};
+use super::site::{Site, TopicView, set, unset};
+
+/// DescribeConfigs' codes for a topic, and for a value that a topic sets itself.
+const TOPIC_RESOURCE: i8 = 2;
+const TOPIC_SOURCE: i8 = 1;
+
+/// Copied even where the source inherits them from its broker: the target's defaults might keep less.
+const PINNED: [&str; 8] = [
+    "cleanup.policy",
+    "compression.type",
+    "delete.retention.ms",
+    "max.message.bytes",
+    "message.timestamp.type",
+    "min.compaction.lag.ms",
+    "retention.bytes",
+    "retention.ms",
+];
+/// Copied in spite of `config.properties.exclude`.
+const ESSENTIAL: [&str; 4] =
+    ["cleanup.policy", "compression.type", "max.message.bytes", "message.timestamp.type"];
+/// The beginnings of settings that belong to one cluster.
+const LOCAL: [&str; 5] =
+    ["klamm.", "remote.", "local.retention.", "leader.replication.", "follower.replication."];
+
+pub(super) type Configs = BTreeMap<String, Config>;
+
+#[derive(Debug, Clone)]
+pub(super) struct Config {
+    pub(super) value: String,
+    /// Whether the topic sets it, as opposed to its broker.
+    is_own: bool,
+}
+
+/// Reads all settings of topics, or those named.
+pub(super) async fn describe(
+    site: &Site,
+    broker: Option<i32>,
+    topics: &[&str],
+    names: Option<&[&str]>,
+) -> Result<BTreeMap<String, Result<Configs, Error>>, Error> {
+    let resources = topics.iter().map(|topic| DescribeConfigsResource {
+        resource_type: TOPIC_RESOURCE,
+        resource_name: (*topic).into(),
+        configuration_keys: names.map(|names| names.iter().map(|name| (*name).into()).collect()),
+    });
+    let request = DescribeConfigsRequest { resources: resources.collect(), ..Default::default() };
+    let response = site.connection(broker).await?.call(&request).await.context(site.name())?;
+    let read = |result: DescribeConfigsResult<'_>| {
+        let configs = result.configs.into_iter().filter_map(|it| {
+            Some((
+                it.name.into_owned(),
+                Config { value: it.value?.into_owned(), is_own: it.config_source == TOPIC_SOURCE },
+            ))
+        });
+        let checked = site.check(result.error_code).context("the topic's settings cannot be read");
+        (result.resource_name.into_owned(), checked.map(|()| configs.collect()))
+    };
+    Ok(response.results.into_iter().map(read).collect())
+}
+
+pub(super) async fn describe_one(site: &Site, topic: &str) -> Result<Configs, Error> {
+    describe(site, None, &[topic], None).await?.remove(topic).ok_or_else(|| site.silent())?
+}
+
+impl Mirror {
+    pub(super) async fn follow_configs(&self) -> Infallible {
+        let Some(interval) = self.settings.configs_interval else { return pending().await };
+        loop {
+            let copied = async { self.copy_configs(&self.surveys().await?).await };
+            self.progress.note("copying topic settings", copied.await);
+            sleep(interval).await;
+        }
+    }
+
+    /// Returns the names of the topics that are being copied.
+    pub(super) fn copied_topics<'s>(&self, surveys: &'s Surveys) -> Vec<&'s str> {
+        let steps = surveys.steps(self.settings.is_enabled).into_iter();
+        steps.filter(|(_, step)| matches!(step, Step::Copy(_))).map(|(name, _)| name).collect()
+    }
+
+    pub(super) async fn copy_configs(&self, surveys: &Surveys) -> Result<(), Error> {
+        let topics = self.copied_topics(surveys);
+        let sources = describe(&self.source, None, &topics, None).await?;
+        let copies = describe(&self.target, None, &topics, None).await?;
+        let mut outcome = Ok(());
+        for (topic, source) in &sources {
+            let (Ok(source), Some(Ok(copy))) = (source, copies.get(topic)) else { continue };
+            let wanted = self.wanted_configs(source);
+            let is_set =
+                |name: &str, value: &str| copy.get(name).is_some_and(|it| it.is_own && it.value == value);
+            let new = wanted
+                .iter()
+                .filter(|(name, value)| !is_set(name, value))
+                .map(|(name, value)| set(name, value));
+            let gone = copy.iter().filter(|(name, it)| {
+                it.is_own && self.is_copied(name, source) && !wanted.contains_key(*name)
+            });
+            let changes: Vec<_> = new.chain(gone.map(|(name, _)| unset(name))).collect();
+            if !changes.is_empty() {
+                outcome = outcome.and(self.target.alter(topic, changes, false).await);
+            }
+        }
+        outcome
+    }
+
+    pub(super) async fn configs_for_copy(
+        &self,
+        source: &TopicView,
+    ) -> Result<BTreeMap<String, String>, Error> {
+        Ok(self.wanted_configs(&describe_one(&self.source, source.name()).await?))
+    }
+
+    /// Leaves out the settings of other versions and vendors, which the target would refuse.
+    fn wanted_configs(&self, source: &Configs) -> BTreeMap<String, String> {
+        let wanted = source.iter().filter(|(name, config)| {
+            let known = klamm_config::table::find(Scope::Topic, name);
+            (config.is_own || PINNED.contains(&name.as_str()))
+                && self.is_copied(name, source)
+                && known.is_some_and(|setting| setting.parse(&config.value).is_ok())
+        });
+        wanted.map(|(name, config)| (name.clone(), config.value.clone())).collect()
+    }
+
+    fn is_copied(&self, name: &str, source: &Configs) -> bool {
+        let is_fence = has_fence(source) && FENCE.iter().any(|(fence, _)| *fence == name);
+        let is_local = LOCAL.iter().any(|start| name.starts_with(start));
+        !is_fence && !is_local && (ESSENTIAL.contains(&name) || self.flow.topic_configs.allows(name))
+    }
+}

@@ -1,0 +1,258 @@
+//! Carries out the plan for each topic, and keeps a lane running for each pair of leaders.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use klamm_client::{NewPartitions, NewTopic};
+use klamm_connect::{Context, Error};
+use klamm_metadata::mirror_state::{MIRROR_STATE, MirrorRole, MirrorState};
+use klamm_protocol::ErrorCode;
+use klamm_protocol::messages::delete_topics_request::DeleteTopicState;
+use klamm_protocol::messages::metadata_request::MetadataRequestTopic;
+use klamm_protocol::messages::{DeleteTopicsRequest, MetadataRequest};
+use tokio::time::{sleep, timeout};
+
+use super::Mirror;
+use super::lane::Lanes;
+use super::limits::SURVEY_PAUSE_MIN;
+use super::plan::{Pair, Step, Surveys};
+use super::settings::FOLLOW_DELETION;
+use super::site::{Survey, TopicView, lacks_exact_mirrors};
+
+/// Replicas of a copy where the source has fewer and the target has the brokers.
+const REPLICAS_MIN: usize = 3;
+
+/// Whether copies lose the topics and the records that their source has lost.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Removals {
+    /// As far as the settings allow.
+    Followed,
+    /// Never: such a loss may be the reason for a promotion.
+    Ignored,
+}
+
+impl Mirror {
+    pub(super) async fn follow_topics(self: &Arc<Self>, removals: Removals) -> Infallible {
+        let mut lanes = Lanes::default();
+        loop {
+            self.progress.note("reading the topics", self.reconcile(&mut lanes, removals).await);
+            sleep(SURVEY_PAUSE_MIN).await;
+            let rest = self.settings.topics_interval.saturating_sub(SURVEY_PAUSE_MIN);
+            let _ = timeout(rest, self.stale.notified()).await;
+        }
+    }
+
+    /// Reads the target first, so that a copy is not seen without the topic that it was made from.
+    pub(super) async fn surveys(&self) -> Result<Surveys, Error> {
+        let target = self.target.survey(&self.flow, None).await?;
+        let source = self.source.survey(&self.flow, None).await?;
+        if source.cluster_id == target.cluster_id {
+            let (a, b, id) = (&self.source.alias, &self.target.alias, source.cluster_id);
+            return Err(Error::new(format!(
+                "{a} and {b} both have the cluster id {id}; check their bootstrap.servers"
+            )));
+        }
+        Ok(Surveys { source, target })
+    }
+
+    async fn reconcile(self: &Arc<Self>, lanes: &mut Lanes, removals: Removals) -> Result<(), Error> {
+        let surveys = match self.surveys().await {
+            Ok(surveys) => surveys,
+            Err(error) => return self.drop_promoted(lanes).await.and(Err(error)),
+        };
+        let steps = surveys.steps(self.settings.is_enabled);
+        let copied =
+            steps.iter().filter_map(|(_, step)| if let Step::Copy(pair) = step { Some(*pair) } else { None });
+        lanes.assign(self, copied.flat_map(Pair::routes).collect());
+        for (name, step) in steps {
+            let outcome = self.take_step(&surveys, step, removals).await;
+            if let Ok(Some(change)) = &outcome {
+                tracing::info!("{}: topic {name}: {change}", self.flow);
+                self.stale.notify_one();
+            }
+            self.progress.note(&subject(name), outcome.map(drop));
+        }
+        Ok(())
+    }
+
+    /// Stops trying to copy the topics that were promoted while the source is out of reach.
+    async fn drop_promoted(self: &Arc<Self>, lanes: &mut Lanes) -> Result<(), Error> {
+        let target = self.target.survey(&self.flow, None).await?;
+        let mut routes: Vec<_> = self.progress.all().into_iter().map(|(route, _)| route).collect();
+        routes.retain(|route| {
+            target.topics.get(&route.name().topic).is_none_or(|copy| copy.epoch() <= route.copy.mirror_epoch)
+        });
+        lanes.assign(self, routes);
+        Ok(())
+    }
+
+    /// Returns what was changed, for the log.
+    async fn take_step(
+        &self,
+        surveys: &Surveys,
+        step: Step<'_>,
+        removals: Removals,
+    ) -> Result<Option<&'static str>, Error> {
+        let (outcome, change) = match step {
+            Step::Leave => return Ok(None),
+            Step::Refuse(reason) => return Err(Error::new(reason)),
+            Step::Create(source) => (self.create_copy(surveys, source, false).await, "created its copy"),
+            Step::Delete(_) if removals == Removals::Ignored => return Ok(None),
+            Step::Delete(copy) => {
+                (self.delete_copy(surveys, copy).await, "deleted the copy of the deleted topic")
+            }
+            Step::FenceSource(pair) => {
+                (self.fence(surveys, pair, false).await, "fenced it, because its copy was promoted")
+            }
+            Step::Reverse(pair) => {
+                (self.set_role(surveys, pair, MirrorRole::Truncating).await, "reversing the direction")
+            }
+            Step::Truncate(pair) => {
+                (self.truncate(surveys, pair).await, "the copy agrees with its source again")
+            }
+            Step::Copy(pair) if pair.copy.topic.partitions.len() < pair.source.topic.partitions.len() => {
+                (self.add_partitions(pair.source).await, "added partitions to its copy")
+            }
+            Step::Copy(pair) if removals == Removals::Followed && self.needs_truncation(pair) => (
+                self.set_role(surveys, pair, MirrorRole::Truncating).await,
+                "following the source's truncation",
+            ),
+            Step::Copy(pair) if !self.owns(pair.copy) => {
+                (self.set_role(surveys, pair, MirrorRole::Copy).await, "noted the source's new alias")
+            }
+            Step::Copy(_) => return Ok(None),
+        };
+        outcome.map(|()| Some(change))
+    }
+
+    /// Whether a topic of the target belongs to this flow. The alias tells it even when the source is gone.
+    pub(super) fn owns(&self, copy: &TopicView) -> bool {
+        copy.state.as_ref().is_some_and(|state| state.peer_alias == self.source.alias)
+    }
+
+    fn needs_truncation(&self, pair: Pair<'_>) -> bool {
+        self.settings.follows_truncation
+            && pair
+                .copy
+                .places()
+                .any(|place| self.progress.of(&place.name).is_some_and(|(_, it)| it.is_diverged))
+    }
+
+    pub(super) async fn set_role(
+        &self,
+        surveys: &Surveys,
+        pair: Pair<'_>,
+        role: MirrorRole,
+    ) -> Result<(), Error> {
+        let state = pair.source.as_peer(&self.source, &surveys.source, role, pair.next_epoch());
+        self.target.set_state(pair.copy.name(), &state).await
+    }
+
+    pub(super) async fn create_copy(
+        &self,
+        surveys: &Surveys,
+        source: &TopicView,
+        validate_only: bool,
+    ) -> Result<(), Error> {
+        let state = source.as_peer(&self.source, &surveys.source, MirrorRole::Copy, source.epoch() + 1);
+        let topic = NewTopic {
+            configs: self.configs_for_copy(source).await?,
+            ..self.shaped_like(source, &surveys.target)
+        };
+        self.create(topic, &state, validate_only).await
+    }
+
+    pub(super) fn shaped_like(&self, model: &TopicView, target: &Survey) -> NewTopic {
+        let replicas =
+            model.topic.partitions.iter().map(|partition| partition.replicas.len()).min().unwrap_or(0);
+        let replicas = replicas.max(REPLICAS_MIN).min(target.brokers.len());
+        NewTopic {
+            partitions: Some(model.topic.partitions.len() as i32),
+            replication_factor: self.settings.replication_factor.or(i16::try_from(replicas).ok()),
+            ..NewTopic::new(model.name())
+        }
+    }
+
+    /// Creates a topic on the target that is read-only from its first moment. One that exists is left alone.
+    pub(super) async fn create(
+        &self,
+        mut topic: NewTopic,
+        state: &MirrorState,
+        validate_only: bool,
+    ) -> Result<(), Error> {
+        let (site, name) = (self.target.name(), topic.name.clone());
+        topic.configs.insert(MIRROR_STATE.to_owned(), state.to_string());
+        let outcomes = self.target.admin.create_topics(&[topic], validate_only).await.context(&site)?;
+        let mut refusals = outcomes.into_iter().filter_map(|(_, outcome)| outcome.err());
+        let refusal = refusals.find(|refusal| refusal.code != ErrorCode::TOPIC_ALREADY_EXISTS);
+        match refusal.map_or(Ok(()), Err).context(format!("{site} refuses to create {name}")) {
+            Err(error) if lacks_exact_mirrors(&error) => {
+                Err(Error::new(format!("{site} has no exact mirrors; the target must be Klamm")))
+            }
+            outcome => outcome,
+        }
+    }
+
+    async fn add_partitions(&self, source: &TopicView) -> Result<(), Error> {
+        let wanted = NewPartitions { total: source.topic.partitions.len() as i32, assignment: None };
+        let topics = BTreeMap::from([(source.name().to_owned(), wanted)]);
+        let outcomes =
+            self.target.admin.create_partitions(&topics, false).await.context(self.target.name())?;
+        outcomes.into_iter().try_for_each(|(_, outcome)| outcome).context(self.target.name())
+    }
+
+    async fn delete_copy(&self, surveys: &Surveys, copy: &TopicView) -> Result<(), Error> {
+        self.confirm_deletion(&surveys.source, copy).await?;
+        if !self.settings.follows_deletion {
+            return Err(Error::new(format!(
+                "its source was deleted and {FOLLOW_DELETION} is false; promote or delete the copy"
+            )));
+        }
+        // The leaders confirm that it is still a copy, and the id spares a successor of the same name.
+        let places: Vec<_> = copy.places().collect();
+        self.target.probe_all(&places).await?;
+        let topics = vec![DeleteTopicState { name: None, topic_id: copy.topic.id }];
+        let request =
+            DeleteTopicsRequest { topics, timeout_ms: self.target.commit_timeout_ms, ..Default::default() };
+        let response =
+            self.target.connection(None).await?.call(&request).await.context(self.target.name())?;
+        response.responses.iter().try_for_each(|answer| self.target.check(answer.error_code))
+    }
+
+    /// Asks every broker by name. A list also lacks the topics that one broker has not heard of yet, and
+    /// those that the mirror may no longer describe.
+    async fn confirm_deletion(&self, source: &Survey, copy: &TopicView) -> Result<(), Error> {
+        let topic = MetadataRequestTopic { name: Some(copy.name().into()), ..Default::default() };
+        let request = MetadataRequest {
+            topics: Some(vec![topic]),
+            allow_auto_topic_creation: false,
+            ..Default::default()
+        };
+        let copied_id = copy.state.as_ref().map(|state| state.peer_topic_id);
+        let mut is_gone = !source.brokers.is_empty();
+        for broker in &source.brokers {
+            let response = self
+                .source
+                .connection(Some(*broker))
+                .await?
+                .call(&request)
+                .await
+                .context(self.source.name())?;
+            let found = response.topics.first().ok_or_else(|| self.source.silent())?;
+            if found.error_code != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
+                self.source.check(found.error_code)?;
+                is_gone &= Some(found.topic_id) != copied_id;
+            }
+            is_gone &= response.cluster_id.as_deref() == Some(&source.cluster_id);
+        }
+        is_gone.then_some(()).ok_or_else(|| {
+            Error::new(format!("the brokers of {} disagree on whether it exists", self.source.name()))
+        })
+    }
+}
+
+/// Returns the subject under which a topic's problems are noted.
+pub(super) fn subject(topic: &str) -> String {
+    format!("topic {topic}")
+}

@@ -1,0 +1,142 @@
+//! Nothing but its mirror changes a copy, and a mirror destroys nothing by mistake.
+
+use std::collections::BTreeMap;
+
+use klamm_client::*;
+use klamm_metadata::mirror_state::{MIRROR_STATE, MirrorState};
+use klamm_protocol::messages::ProduceRequest;
+use klamm_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use klamm_records::{BatchBuilder, MirrorAction, MirrorWrite, NewRecord};
+
+use crate::clusters::*;
+
+/// Appends one record to `t` as a mirror of that epoch would.
+async fn append(site: &Site, mirror_epoch: i32, end_offset: i64, offset: i64) -> ErrorCode {
+    let mut batch = BatchBuilder::new(offset);
+    batch.append(&NewRecord { value: Some(b"lost"), ..NewRecord::default() });
+    let action = MirrorAction::Append { end_offset, log_start_offset: 0, batches: batch.build().into() };
+    let records = Some(MirrorWrite { mirror_epoch, action }.encode(Compression::None.into()).into());
+    let topic = site.admin.describe_topics(["t"]).await.unwrap().remove(0).1.unwrap();
+    let partition_data = vec![PartitionProduceData { index: 0, records }];
+    let topic_data = vec![TopicProduceData { topic_id: topic.id, partition_data, ..Default::default() }];
+    let request =
+        ProduceRequest { acks: MirrorWrite::ACKS, timeout_ms: 30_000, topic_data, ..Default::default() };
+    let leader = site.admin.connection(topic.partitions[0].leader).await.unwrap();
+    leader.call(&request).await.unwrap().responses[0].partition_responses[0].error_code
+}
+
+fn acl(principal: &str, operation: AclOperation, permission: Permission) -> Acl {
+    Acl::new(
+        permission,
+        Principal::user(principal),
+        "*",
+        operation,
+        (AclResourceType::Topic, PatternType::Literal, "t"),
+    )
+}
+
+#[tokio::test]
+async fn a_copy_refuses_producers_and_stale_mirrors() {
+    let (a, b) = Site::pair();
+    a.create("t", &[], "a").await;
+    mirroring(mirrors(&a, &b, &[]), until_same(&a, &b, "t")).await;
+    assert!(b.write("t", "x").await.unwrap_err().to_string().contains("read-only copy from cluster A"));
+    let deleted = b.admin.delete_records(&BTreeMap::from([(first("t"), None)])).await.unwrap().remove(0).1;
+    assert_eq!(deleted.unwrap_err().code, ErrorCode::POLICY_VIOLATION);
+    assert_eq!(b.setting("t", MIRROR_STATE).await, None);
+    assert_eq!(
+        b.set("t", MIRROR_STATE, ConfigChange::Delete).await.unwrap_err().code,
+        ErrorCode::INVALID_CONFIG
+    );
+    assert_eq!(append(&a, 0, 1, 1).await, ErrorCode::FENCED_LEADER_EPOCH);
+    for (end_offset, offset) in [(0, 1), (2, 2), (1, 0), (1, i64::MAX), (i64::MIN, i64::MIN)] {
+        assert_eq!(append(&b, 1, end_offset, offset).await, ErrorCode::OFFSET_OUT_OF_RANGE);
+    }
+
+    forward(&a, &b).promote(PLANNED).await.unwrap();
+    assert_eq!(append(&b, 1, 2, 2).await, ErrorCode::FENCED_LEADER_EPOCH);
+    assert_eq!(append(&b, 3, 2, 2).await, ErrorCode::POLICY_VIOLATION);
+    b.create("u", &[], "a").await;
+    let stale = GroupOffset { leader_epoch: Some(MirrorState::commit_epoch(1)), ..GroupOffset::new(0) };
+    let offsets = BTreeMap::from([(first("t"), stale), (first("u"), GroupOffset::new(0))]);
+    let committed = BTreeMap::from_iter(b.admin.alter_group_offsets("g", &offsets).await.unwrap());
+    assert_eq!(committed[&first("t")].clone().unwrap_err().code, ErrorCode::FENCED_LEADER_EPOCH);
+}
+
+#[tokio::test]
+async fn a_tail_that_the_source_lost_stops_the_copy_until_it_may_be_saved() {
+    let (a, mut b) = (Site::start(1, &[]), Site::start(3, &[]));
+    a.create("t", &[], "a").await;
+    mirroring(mirrors(&a, &b, &[]), until_same(&a, &b, "t")).await;
+    // An unclean election leaves the same picture: the source has other records at the copy's last offset.
+    assert_eq!(append(&b, 1, 1, 1).await, ErrorCode::NONE);
+    a.write("t", "b").await.unwrap();
+    a.write("t", "c").await.unwrap();
+    let observer = forward(&a, &b);
+    let is_reported =
+        async || observer.report().await.unwrap().status.problems.concat().contains("t-0: diverged");
+    mirroring(mirrors(&a, &b, &[]), until(true, is_reported)).await;
+    assert_eq!(b.read("t", "new").await, "a lost");
+
+    mirroring(mirrors(&a, &b, &[("klamm.exact.follow.truncation", "true")]), until_same(&a, &b, "t")).await;
+    assert_eq!(b.read("t.diverged.2", "new").await, "lost");
+    let leader = b.admin.list_topics(false).await.unwrap()[0].partitions[0].leader.unwrap();
+    b.cluster.stop_node(leader).unwrap();
+    until_same(&a, &b, "t").await;
+}
+
+#[tokio::test]
+async fn topics_of_the_target_and_kept_copies_are_not_touched() {
+    let (a, b) = Site::pair();
+    a.create("own", &[], "theirs").await;
+    b.create("own", &[], "ours").await;
+    a.create("t", &[], "kept").await;
+    mirroring(mirrors(&a, &b, &[("klamm.exact.follow.deletion", "false")]), async {
+        until_same(&a, &b, "t").await;
+        a.admin.delete_topics(["t"]).await.unwrap();
+        a.create("u", &[], "later").await;
+        until_same(&a, &b, "u").await;
+    })
+    .await;
+    let report = forward(&a, &b).promote(PLANNED).await.unwrap();
+    assert!(report.status.skipped[0].reason.contains("is no copy of it"), "{report:?}");
+    assert_eq!([b.read("own", "new").await, b.read("t", "new").await], ["ours", "kept"]);
+}
+
+#[tokio::test]
+async fn acls_are_copied_and_a_lost_right_is_no_deletion() {
+    let secured = [
+        ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+        ("allow.everyone.if.no.acl.found", "true"),
+    ];
+    let (a, b) = (Site::start(1, &secured), Site::start(1, &secured));
+    a.create("t", &[], "a").await;
+    let all = acl("ANONYMOUS", AclOperation::All, Permission::Allow);
+    a.admin
+        .create_acls(&[all.clone(), acl("billing", AclOperation::Write, Permission::Allow)])
+        .await
+        .unwrap();
+    mirroring(mirrors(&a, &b, &[]), async {
+        until_same(&a, &b, "t").await;
+        until(2, async || b.admin.describe_acls(&AclFilter::default()).await.unwrap().len()).await;
+        a.admin.delete_acls(&[AclFilter::from(&all)]).await.unwrap();
+        a.create("u", &[], "later").await;
+        until_same(&a, &b, "u").await;
+    })
+    .await;
+    assert_eq!(b.read("t", "new").await, "a");
+    b.admin.create_acls(&[acl("ANONYMOUS", AclOperation::Delete, Permission::Deny)]).await.unwrap();
+    assert_eq!(append(&b, 1, 1, 1).await, ErrorCode::TOPIC_AUTHORIZATION_FAILED);
+}
+
+#[tokio::test]
+async fn a_gap_wider_than_a_segment_is_copied() {
+    let (a, b) = Site::pair();
+    let state = format!("copy,1,{},elsewhere,C", Uuid::from_u128(9));
+    let configs =
+        BTreeMap::from([(MIRROR_STATE.to_owned(), state), ("retention.ms".to_owned(), "-1".to_owned())]);
+    a.admin.create_topics(&[NewTopic { configs, ..NewTopic::new("t") }], false).await.unwrap();
+    assert_eq!([append(&a, 1, 0, 0).await, append(&a, 1, 1, 1 << 33).await], [ErrorCode::NONE; 2]);
+    mirroring(mirrors(&a, &b, &[]), until_same(&a, &b, "t")).await;
+    assert_eq!(b.read("t", "new").await, "lost lost");
+}

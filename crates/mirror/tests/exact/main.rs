@@ -1,0 +1,6 @@
+//! Exact mirrors between embedded clusters.
+
+mod clusters;
+mod copying;
+mod failing_over;
+mod guards;
