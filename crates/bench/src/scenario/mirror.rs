@@ -36,6 +36,12 @@ struct Mode {
 const MODES: &[Mode] = &[
     Mode { name: "mirror-1k", about: "a mirror", arguments: &["mirror", "--config"], value_bytes: 1 << 10 },
     Mode { name: "mirror-100", about: "a mirror", arguments: &["mirror", "--config"], value_bytes: 100 },
+    Mode {
+        name: "mirror-exact",
+        about: "an exact mirror",
+        arguments: &["mirror", "--exact", "--config"],
+        value_bytes: 1 << 10,
+    },
 ];
 
 pub(super) fn scenarios() -> impl Iterator<Item = Scenario> {
