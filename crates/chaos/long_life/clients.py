@@ -32,7 +32,7 @@ class Clients:
         self.latencies_ms: list[float] = []
         self.admin = AdminClient(self.config)
         for name, settings in topics.SETTINGS.items():
-            self.create(name, settings)
+            self.create(name, topics.SEGMENTS | settings)
 
     def create(self, name: str, settings: dict[str, str]) -> None:
         self.admin.create_topics([NewTopic(name, topics.PARTITIONS, config=settings)])[name].result()

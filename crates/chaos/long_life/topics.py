@@ -12,6 +12,7 @@ PARTITIONS = 3
 KEYS = 1000
 RETENTION_SECONDS = 300
 
+SEGMENTS = {"segment.bytes": "1048576", "segment.ms": "120000"}
 EXPIRES = {"retention.ms": str(RETENTION_SECONDS * 1000)}
 TIERED = {"remote.storage.enable": "true", "local.retention.ms": "30000"}
 
