@@ -6,6 +6,7 @@ use klamm_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use klamm_protocol::messages::delete_acls_response::DeleteAclsMatchingAcl;
 use klamm_protocol::messages::{
     AccessControlEntryRecord, CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest,
+    DescribeClusterRequest,
 };
 
 use super::{
@@ -124,6 +125,16 @@ impl Admin {
         records
             .map(|record| known(&record).map_err(|refusal| AdminError::refused(SUBJECT, refusal)))
             .collect()
+    }
+
+    /// Returns the operations on the cluster that this client is allowed; none without DESCRIBE.
+    pub async fn authorized_cluster_operations(&self) -> Result<Vec<AclOperation>, AdminError> {
+        let request =
+            DescribeClusterRequest { include_cluster_authorized_operations: true, ..Default::default() };
+        let response = self.cluster.call_any(&request).await?;
+        AdminError::check("the cluster", response.error_code, response.error_message.as_deref())?;
+        let is_allowed = |it: &AclOperation| response.cluster_authorized_operations & (1 << it.code()) != 0;
+        Ok(AclOperation::ALL.iter().copied().filter(is_allowed).collect())
     }
 
     /// Deletes the ACLs that each filter selects, and returns them.
