@@ -15,6 +15,16 @@ const READ_BY_THE_START: &[&str] = &["config.providers", "klamm.registry.listene
 /// Topic settings that are read from the metadata, because the topic may have no replica on this broker.
 const READ_FROM_METADATA: &[&str] = &["errors.deadletterqueue.group.enable", "klamm.mirror.state"];
 
+/// Settings that the binary passes on to the web console.
+const READ_FOR_THE_CONSOLE: &[&str] = &[
+    "klamm.console.broker.listener.name",
+    "klamm.console.connect.url",
+    "klamm.console.hosts",
+    "klamm.console.listener",
+    "klamm.console.read.only",
+    "klamm.console.registry.url",
+];
+
 /// Broker settings that have a field, those that a field falls back to, and those that topics inherit.
 fn read_by_brokers() -> BTreeSet<&'static str> {
     let topics =
@@ -24,6 +34,7 @@ fn read_by_brokers() -> BTreeSet<&'static str> {
         BrokerConfig::NAMES.iter().chain(node_config::NODE_NAMES).copied().chain(inherited).collect();
     names.extend(READ_BY_THE_START);
     names.extend(crate::RemoteConfig::NAMES);
+    names.extend(READ_FOR_THE_CONSOLE);
     names.extend(SecurityConfig::NAMES);
     names.extend(crate::security_config::TEXT_NAMES);
     for name in names.clone() {

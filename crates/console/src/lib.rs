@@ -1,1 +1,26 @@
 //! The web console for any Kafka cluster.
+//!
+//! [`Server`] renders pages from the answers of `klamm-client`. Links and forms do everything; one small
+//! script swaps in the parts of a page that server-sent events have rendered anew.
+//!
+//! A request passes `http` (connection, guards, session) and reaches a function in `pages`. That function
+//! asks `cluster` or `records`, and builds its markup from the parts in `view`.
+//!
+//! Invariants:
+//! - A page shows only what its user's own connections have fetched. Users share no cache and no history.
+//! - GET changes nothing in the cluster.
+//! - Names and records stay text: `maud` escapes markup, and control characters are shown as escapes.
+//! - The console has no connection to the cluster before its first visit, and none an hour after its last.
+
+mod cluster;
+mod config;
+mod connect;
+mod http;
+mod limits;
+mod pages;
+mod problem;
+mod records;
+mod view;
+
+pub use self::config::{Access, Config, PASSWORD_MECHANISMS};
+pub use self::http::{Server, ServerError};

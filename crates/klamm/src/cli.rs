@@ -9,6 +9,7 @@ use crate::cluster::ClusterCommand;
 use crate::completions::{CompleteNames, Completions};
 use crate::config::ConfigCommand;
 use crate::connect::Connect;
+use crate::console::Console;
 use crate::consume::Consume;
 use crate::format::Format;
 use crate::group::GroupCommand;
@@ -90,6 +91,7 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Broker(BrokerCommand),
     Registry(Registry),
+    Console(Console),
     #[command(subcommand)]
     Log(LogCommand),
     #[command(subcommand)]

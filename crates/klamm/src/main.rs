@@ -16,6 +16,7 @@ mod completions;
 mod config;
 mod connect;
 mod connection;
+mod console;
 mod consume;
 mod count;
 mod environment;
@@ -100,6 +101,7 @@ fn run(command: &Command, verbose: u8) -> Result<(), Failure> {
         Command::Partition(command) => block_on(command.run()),
         Command::Broker(command) => block_on(command.run()),
         Command::Registry(command) => block_on(command.run()),
+        Command::Console(command) => block_on(command.run()),
         Command::Log(command) => command.run(),
         Command::Cert(command) => command.run(),
         Command::Settings(command) => command.run(),

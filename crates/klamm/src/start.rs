@@ -10,6 +10,7 @@ use klamm_broker::Server;
 use klamm_broker::environment::{Environment, Place};
 use klamm_config::load::{LoadError, Loaded, Options, load};
 
+use crate::console::OfNode;
 use crate::failure::Failure;
 use crate::opentelemetry::Export;
 use crate::registry::InBroker;
@@ -105,6 +106,7 @@ async fn serve(
     let remote = klamm_config::RemoteConfig::new(&loaded.layers);
     let store = (remote.is_enabled && loaded.node.roles.broker).then(|| klamm_remote::open(&remote));
     let store = store.transpose().map_err(|error| Failure::new(error.to_string()))?;
+    let console = OfNode::configured(&loaded)?;
     let mut stop = Box::pin(stop);
     let started = tokio::select! {
         started = klamm_broker::start_with_store(loaded, environment, store) => started,
@@ -116,10 +118,12 @@ async fn serve(
     }
     tell_ready(&server, began);
     let registry = registry.map(|registry| registry.start(server.addresses()));
+    let console = console.and_then(|console| console.start(server.addresses()));
     let failed = tokio::select! {
         reason = server.failed() => Some(reason),
         _ = &mut stop => None,
     };
+    drop(console);
     if let Some(registry) = registry {
         registry.stop().await;
     }

@@ -20,6 +20,7 @@ const COMMANDS: &[&[&str]] = &[
     &["topic", "delete-records"],
     &["produce"],
     &["consume"],
+    &["console"],
     &["connect"],
     &["connect", "run"],
     &["connect", "create"],

@@ -22,10 +22,13 @@ impl DevCluster {
         Self::of(1, folder, base_port)
     }
 
+    /// The console is given the first node's port, so it always finds its port taken.
     fn of(nodes: u16, folder: &Path, base_port: u16) -> Self {
         let (folder, port, nodes) = (folder.to_str().unwrap(), base_port.to_string(), nodes.to_string());
         let arguments = ["cluster", "dev", "--nodes", &nodes, "--data", folder, "--base-port", &port];
-        let mut process = command(&arguments).stderr(Stdio::piped()).spawn().expect("the binary was built");
+        let console = format!("--console=127.0.0.1:{port}");
+        let mut process =
+            command(&arguments).arg(console).stderr(Stdio::piped()).spawn().expect("the binary was built");
         let lines = BufReader::new(process.stderr.take().expect("it is piped")).lines();
         Self { process, lines }
     }
@@ -89,6 +92,19 @@ fn a_folder_is_gone_on_with() {
     cluster.line_with("klamm: cluster of 1 node is ready on ");
     let listed: Run = command(&[&["topic", "list"][..], &bootstrap].concat()).output().unwrap().into();
     assert!(listed.out.contains("kept"), "{}", listed.out);
+    cluster.stop();
+}
+
+#[test]
+fn the_console_moves_away_from_a_taken_port() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut cluster = DevCluster::start(folder.path(), free_port());
+    cluster.line_with("is taken");
+    let line = cluster.line_with("the console is at http://");
+    let mut browser = TcpStream::connect(line.rsplit('/').next().unwrap()).unwrap();
+    browser.write_all(b"GET / HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").unwrap();
+    let page = std::io::read_to_string(browser).unwrap();
+    assert!(page.starts_with("HTTP/1.1 200") && page.contains("Broker 1"), "{page}");
     cluster.stop();
 }
 

@@ -3,6 +3,18 @@
 use crate::setting::settings;
 
 settings! { pub(super) KLAMM:
+    string "klamm.console.listener" = "", any, read_only, done:
+        "Address, as `host:port` or `https://host:port`, where the web console is served; empty runs none.";
+    string "klamm.console.broker.listener.name" = "", any, read_only, done:
+        "The listener through which the web console reaches the brokers; empty prefers one that asks for a password.";
+    password "klamm.console.connect.url" = null, any, read_only, done:
+        "URL of a Connect worker whose connectors the web console shows; it may hold `user:password@`.";
+    string "klamm.console.hosts" = "", any, read_only, done:
+        "Host names, separated by commas, under which browsers may open the web console, beside `localhost` and IP addresses.";
+    boolean "klamm.console.read.only" = "false", any, read_only, done:
+        "Whether the web console refuses every change.";
+    password "klamm.console.registry.url" = null, any, read_only, done:
+        "URL of the schema registry with which the web console decodes records; unset takes `klamm.registry.listener`.";
     string "klamm.metrics.listener" = "", any, read_only, done:
         "Address, as `host:port`, where `/metrics`, `/health` and `/ready` are served over HTTP; empty serves none.";
     string "klamm.registry.listener" = "", any, read_only, done:

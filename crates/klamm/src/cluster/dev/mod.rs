@@ -8,14 +8,16 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use klamm_config::load::{Options, load};
 
-use self::folder::Folder;
+use self::folder::{Folder, Node};
 use self::processes::{Event, Processes};
+use crate::console::{self, OfNode};
 use crate::failure::Failure;
 
 const EXAMPLES: &str = "\
 Examples:
-  klamm cluster dev  # 3 nodes on 127.0.0.1:9092, 9093 and 9094
+  klamm cluster dev  # 3 nodes on 127.0.0.1:9092 to 9094, the console on 8080
   klamm cluster dev --nodes 5 --data /tmp/five --base-port 19000
   klamm cluster dev --set num.partitions=6
 
@@ -55,6 +57,14 @@ pub(crate) struct Dev {
     /// log
     #[arg(long)]
     static_voters: bool,
+
+    /// The address of the web console; if its port is taken, a free one is used
+    #[arg(long, value_name = "HOST:PORT", default_value = console::DEFAULT_ADDRESS)]
+    console: String,
+
+    /// Run no web console
+    #[arg(long, conflicts_with = "console")]
+    no_console: bool,
 }
 
 impl Dev {
@@ -73,6 +83,7 @@ impl Dev {
         options.extend(std::iter::repeat_n("-v".to_owned(), usize::from(verbose)));
         let mut processes = Processes::start(&nodes, &options)?;
         let mut is_told = false;
+        let mut _console = None;
         while processes.running() > 0 {
             match processes.next() {
                 Event::Line(node, line) => say(&format!("node {node} | {line}")),
@@ -88,9 +99,25 @@ impl Dev {
             if !is_told && processes.are_ready() {
                 is_told = true;
                 say(&ready_line(&folder, &processes, began));
+                _console = self.start_console(&nodes);
             }
         }
         Err(Failure::new("no node is left"))
+    }
+
+    /// The console runs in this process, so that it outlives any node. Nodes that set their own take its place.
+    fn start_console(&self, nodes: &[Node]) -> Option<console::Running> {
+        let options = |node: &Node| Options {
+            file: Some(node.file.clone()),
+            set: self.set.clone(),
+            ..Options::default()
+        };
+        let loaded: Vec<_> = nodes.iter().filter_map(|node| load(&options(node)).ok()).collect();
+        if self.no_console || loaded.iter().any(|node| node.layers.text(console::LISTENER).is_some()) {
+            return None;
+        }
+        let console = OfNode::new(loaded.first()?, &self.console);
+        console.inspect_err(|failure| say(&format!("klamm: {failure}"))).ok()?.start_beside(&loaded)
     }
 }
 

@@ -1,0 +1,147 @@
+"""A cluster with something to show on every page of the console."""
+
+import json
+import os
+import re
+import signal
+import socket
+import subprocess
+import threading
+import time
+from contextlib import ExitStack
+from pathlib import Path
+
+MARKUP = "\"'></textarea><script>alert(1)</script><img src=x onerror=alert(1)>"
+ODD_NAME = MARKUP + "\x1b[31m\u202e\n/../?#%"
+SECRET = "never-on-a-page"
+ITEMS = ["rope", "helmet", "harness", "wetsuit", "carabiner"]
+AVRO = '{"type": "record", "name": "Payment", "fields": [{"name": "cents", "type": "long"}]}'
+PROTOBUF = 'syntax = "proto3"; message Shipment { string carrier = 1; }'
+
+
+def free_addresses(count: int) -> list[str]:
+    with ExitStack() as stack:
+        sockets = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)]
+        return [f"127.0.0.1:{it.getsockname()[1]}" for it in sockets]
+
+
+def orders(numbers: range) -> str:
+    values = ({"order": n, "item": ITEMS[n % 5], "quantity": n % 3 + 1, "paid": n % 2 == 0} for n in numbers)
+    return "".join(f"customer-{n % 17}|{json.dumps(value)}\n" for n, value in zip(numbers, values))
+
+
+class Stage(ExitStack):
+    """Ends its processes on exit."""
+
+    def __init__(self, klamm: Path, folder: Path) -> None:
+        super().__init__()
+        self.klamm, self.folder = klamm, folder
+        self.environment = {name: value for name, value in os.environ.items() if not name.startswith("KLAMM_")}
+        self.console = self.guarded_console = ""
+
+    def run(self, words: str, *more: str, text: str = "") -> str:
+        command = [str(self.klamm), *words.split(), *more]
+        done = subprocess.run(
+            command,
+            input=text,
+            text=True,
+            capture_output=True,
+            cwd=self.folder,
+            env=self.environment,
+            timeout=60,
+            check=False,
+        )
+        assert done.returncode == 0, f"{command}: {done.stderr}"
+        return done.stdout
+
+    def start(self, name: str, words: str, program: Path | None = None) -> subprocess.Popen[bytes]:
+        with (self.folder / f"{name}.log").open("w") as log:
+            command = [str(program or self.klamm), *words.split()]
+            process = subprocess.Popen(
+                command, stdin=subprocess.PIPE, stdout=log, stderr=log, cwd=self.folder, env=self.environment, bufsize=0
+            )
+        self.callback(self.enter_context(process).kill)
+        return process
+
+    def wait_for(self, name: str, pattern: str = r"https?://[\d.:]+(?=\D)") -> str:
+        deadline = time.monotonic() + 60
+        while not (found := re.search(pattern, log := (self.folder / f"{name}.log").read_text())):
+            assert time.monotonic() < deadline, f"{name} did not start: {log}"
+            time.sleep(0.01)
+        return found[0]
+
+    def set_up(self, bootstrap: str | None) -> None:
+        self.environment["KLAMM_BOOTSTRAP"] = bootstrap = bootstrap or self.start_broker()
+        self.start("registry", "registry --listen 127.0.0.1:0")
+        self.start("connect", "connect --listen 127.0.0.1:0 --set klamm.restart.enable=false")
+        streams = self.start("streams", bootstrap, self.klamm.parent / "examples/word_count")
+        self.environment["KLAMM_REGISTRY"] = self.wait_for("registry")
+        self.environment["KLAMM_CONNECT_URL"] = self.wait_for("connect")
+        self.start("console", "console --listen 127.0.0.1:0")
+        self.console = self.wait_for("console")
+        self.fill()
+        # The example would leave its group after its last result.
+        self.wait_for("streams", r"\w: 1\n")
+        streams.send_signal(signal.SIGSTOP)
+
+    def start_broker(self) -> str:
+        """Starts a broker with an open listener, and one with TLS and SCRAM for the console inside it."""
+        self.run("cert dev certs")
+        plain, guarded, controller = free_addresses(3)
+        settings = f"""
+            process.roles=broker,controller node.id=1 controller.quorum.voters=1@{controller}
+            listeners=OPEN://{plain},USERS://{guarded},CONTROLLER://{controller}
+            listener.security.protocol.map=OPEN:PLAINTEXT,USERS:SASL_SSL,CONTROLLER:PLAINTEXT
+            controller.listener.names=CONTROLLER inter.broker.listener.name=OPEN
+            sasl.enabled.mechanisms=SCRAM-SHA-256 super.users=User:ANONYMOUS
+            authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
+            offsets.topic.replication.factor=1 offsets.topic.num.partitions=3
+            transaction.state.log.replication.factor=1 transaction.state.log.min.isr=1
+            transaction.state.log.num.partitions=3 group.initial.rebalance.delay.ms=0
+            klamm.console.listener=https://127.0.0.1:0"""
+        self.start("broker", "start -c certs/node.properties -d data -s " + " -s ".join(settings.split()))
+        self.guarded_console = self.wait_for("broker")
+        return plain
+
+    def fill(self) -> None:
+        self.run("topic create orders --partitions 3")
+        self.run("produce orders -K | -H source=shop", text=orders(range(300)))
+        for topic, file, schema, value in [
+            ("payments", "payment.avsc", AVRO, '{"cents": 1999}'),
+            ("shipments", "shipment.proto", PROTOBUF, '{"carrier": "rail"}'),
+        ]:
+            (self.folder / file).write_text(schema)
+            self.run(f"produce {topic} --create --schema {file}", text=value)
+        odd = {"key": ODD_NAME, "value": json.dumps({MARKUP: ODD_NAME}), "headers": {ODD_NAME: ODD_NAME}}
+        self.run("produce comments --create --json", text=json.dumps(odd))
+        self.run("group reset-offsets billing --topic orders --to-offset 40 --execute")
+        self.run("group reset-offsets --topic comments --to-earliest --execute", ODD_NAME)
+        self.start("consumer", "consume orders --group warehouse --from-beginning")
+        self.run("acl add --producer --topic orders --allow checkout")
+        self.run("acl add --operation read --deny guest --group", ODD_NAME)
+        # The sink fails until its folder exists.
+        sink = f"name=archive connector.class=FileStreamSink topics=orders file=archive/orders db.password={SECRET}"
+        sink += " key.converter=StringConverter value.converter=StringConverter"
+        self.run("connect create -s " + " -s ".join(sink.split()), "-s", f"note={MARKUP}")
+        self.keep_producing()
+
+    def open_transaction(self) -> None:
+        options = "--property transactional.id=checkout-1 --property transaction.timeout.ms=600000"
+        producer = self.start("transaction", f"produce refunds --create --transactional {options}")
+        assert producer.stdin
+        producer.stdin.write(b"pending\n")
+
+    def keep_producing(self) -> None:
+        pipe, stopped = self.start("producer", "produce orders -K | -H source=shop").stdin, threading.Event()
+
+        def write() -> None:
+            first = 300
+            while pipe and not stopped.wait(0.25):
+                count = 2 + first // 70 % 5
+                pipe.write(orders(range(first, first + count)).encode())
+                first += count
+
+        thread = threading.Thread(target=write)
+        thread.start()
+        self.callback(thread.join)
+        self.callback(stopped.set)

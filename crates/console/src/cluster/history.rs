@@ -1,0 +1,114 @@
+//! An hour of figures for charts, in a bounded number of series and points.
+
+use std::cmp::Reverse;
+use std::collections::{HashMap, HashSet, VecDeque};
+
+use super::Sample;
+use crate::limits::{HISTORY, SAMPLED_NAMES_MAX, SERIES_POINTS_MAX, SHOWN_NAMES_MAX};
+use crate::view::time::now_ms;
+
+#[derive(Default)]
+pub(crate) struct History {
+    pub(crate) records: Series,
+    pub(crate) bytes: Series,
+    pub(crate) lag: Series,
+    topics: HashMap<String, Series>,
+    groups: HashMap<String, Series>,
+    /// Names of topics and groups that pages have shown, the latest first.
+    shown: VecDeque<String>,
+}
+
+/// Times in milliseconds since 1970 with their values, the oldest first.
+#[derive(Clone, Default)]
+pub(crate) struct Series(pub(crate) Vec<(i64, f64)>);
+
+impl History {
+    /// Returns a topic's records per second.
+    pub(crate) fn of_topic(&mut self, name: &str) -> Series {
+        self.note_shown(name);
+        self.topics.get(name).cloned().unwrap_or_default()
+    }
+
+    /// Returns a group's lag.
+    pub(crate) fn of_group(&mut self, name: &str) -> Series {
+        self.note_shown(name);
+        self.groups.get(name).cloned().unwrap_or_default()
+    }
+
+    pub(super) fn shown(&self) -> HashSet<String> {
+        self.shown.iter().cloned().collect()
+    }
+
+    pub(super) fn add(&mut self, sample: &Sample) {
+        let now_ms = now_ms();
+        let rates =
+            sample.topics.iter().filter_map(|(name, topic)| Some((&**name, topic.records_per_second?)));
+        let mut rates: Vec<_> = rates.collect();
+        if !rates.is_empty() || sample.topics.is_empty() {
+            self.records.push(now_ms, rates.iter().map(|(_, rate)| rate).sum());
+            if !sample.log_dirs.is_empty() {
+                self.bytes.push(now_ms, sample.topics.values().filter_map(|it| it.bytes_per_second).sum());
+            }
+        }
+        let shown = self.shown();
+        rates.sort_by_cached_key(|(name, rate)| (!shown.contains(*name), Reverse(rate.ceil() as u64), *name));
+        rates.truncate(SAMPLED_NAMES_MAX);
+        extend(&mut self.topics, &rates, now_ms);
+
+        if sample.group_count.is_some_and(|count| sample.groups.len() == count.min(SAMPLED_NAMES_MAX)) {
+            let lags: Vec<_> =
+                sample.groups.keys().filter_map(|id| Some((&**id, sample.lag(id)? as f64))).collect();
+            self.lag.push(now_ms, lags.iter().map(|(_, lag)| lag).sum());
+            extend(&mut self.groups, &lags, now_ms);
+        }
+    }
+
+    fn note_shown(&mut self, name: &str) {
+        self.shown.retain(|known| known != name);
+        self.shown.push_front(name.to_owned());
+        self.shown.truncate(SHOWN_NAMES_MAX);
+    }
+}
+
+/// Series without a new value stay while there is room, so that an outage does not erase them.
+fn extend(all: &mut HashMap<String, Series>, values: &[(&str, f64)], now_ms: i64) {
+    for (name, value) in values {
+        all.entry((*name).to_owned()).or_default().push(now_ms, *value);
+    }
+    if all.len() > SAMPLED_NAMES_MAX {
+        all.retain(|_, series| series.0.last().is_some_and(|(time_ms, _)| *time_ms == now_ms));
+    }
+}
+
+impl Series {
+    /// A full series merges its two closest points. The newest point always stays as it was measured.
+    fn push(&mut self, now_ms: i64, value: f64) {
+        let points = &mut self.0;
+        points.retain(|(time_ms, _)| (now_ms - HISTORY.as_millis() as i64..now_ms).contains(time_ms));
+        if points.len() >= SERIES_POINTS_MAX {
+            let at = (2..points.len()).min_by_key(|at| points[*at].0 - points[at - 2].0).expect("it is full");
+            let [(start_ms, _), (middle_ms, first), (end_ms, second)] =
+                [points[at - 2], points[at - 1], points[at]];
+            points[at].1 =
+                second + (first - second) * (middle_ms - start_ms) as f64 / (end_ms - start_ms) as f64;
+            points.remove(at - 1);
+        }
+        points.push((now_ms, value));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_series_covers_an_hour_evenly_in_bounded_points() {
+        let mut series = Series::default();
+        (0..=5000).for_each(|step| series.push(step * 2000, (step % 2 * 10) as f64));
+        let points = series.0;
+        assert!(points.len() <= SERIES_POINTS_MAX);
+        assert!((6_400_000..6_500_000).contains(&points[0].0));
+        assert!(points.windows(2).all(|pair| pair[1].0 - pair[0].0 <= 90_000));
+        assert!(points[..100].iter().all(|(_, mean)| (4.0..=6.0).contains(mean)), "{points:?}");
+    }
+}

@@ -1,0 +1,152 @@
+//! The cluster as one user sees it: connections, the latest sample, and an hour of history.
+//!
+//! A user's first visit starts a sampler task, which owns the [`View`]. The task ends an hour after the last
+//! visit or with the user's last session, and the view's connections and memory go with it.
+
+mod history;
+mod offsets;
+mod sample;
+
+use std::sync::{Arc, Weak};
+
+use klamm_client::{Admin, AdminConfig, ClientConfig, Topic};
+use parking_lot::Mutex;
+use tokio::sync::{Notify, watch};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+
+pub(crate) use self::history::{History, Series};
+pub(crate) use self::offsets::{Offsets, led_partitions, list_offsets, progress, require_offsets};
+pub(crate) use self::sample::{Sample, TopicSample};
+use crate::limits::{HISTORY, UNWATCHED_PAUSE_FACTOR, topic_list_life};
+use crate::problem::{Result, only};
+
+type Topics = Arc<[Arc<Topic>]>;
+
+pub(crate) struct User {
+    /// `None` on a console without a login.
+    pub(crate) name: Option<String>,
+    pub(crate) client: ClientConfig,
+    sampler: Mutex<(Weak<View>, JoinSet<()>)>,
+}
+
+pub(crate) struct View {
+    pub(crate) client: ClientConfig,
+    pub(crate) admin: Admin,
+    pub(crate) history: Mutex<History>,
+    /// Calls about all partitions have their own connections, so that pages do not queue behind them.
+    bulk: Admin,
+    /// The list of all topics, and when it expires.
+    topics: tokio::sync::Mutex<Option<(Topics, Instant)>>,
+    latest: watch::Sender<Arc<Sample>>,
+    wanted: Notify,
+    visited: Mutex<Instant>,
+}
+
+impl User {
+    pub(crate) fn new(name: Option<String>, client: ClientConfig) -> Arc<Self> {
+        Arc::new(Self { name, client, sampler: Mutex::default() })
+    }
+
+    /// Notes a visit, and starts sampling unless it runs.
+    pub(crate) fn view(&self) -> Arc<View> {
+        let (known, task) = &mut *self.sampler.lock();
+        let view = known.upgrade().unwrap_or_else(|| Arc::new(View::new(&self.client)));
+        *known = Arc::downgrade(&view);
+        *view.visited.lock() = Instant::now();
+        if task.try_join_next().is_some() || task.is_empty() {
+            task.spawn(view.clone().keep_sampling());
+        }
+        view
+    }
+}
+
+impl View {
+    fn new(client: &ClientConfig) -> Self {
+        let admin = || Admin::new(AdminConfig { client: client.clone() });
+        Self {
+            client: client.clone(),
+            admin: admin(),
+            history: Mutex::default(),
+            bulk: admin(),
+            topics: tokio::sync::Mutex::default(),
+            latest: watch::Sender::default(),
+            wanted: Notify::new(),
+            visited: Mutex::new(Instant::now()),
+        }
+    }
+
+    pub(crate) async fn topic(&self, name: &str) -> Result<Arc<Topic>> {
+        only(self.admin.describe_topics([name]).await?)
+    }
+
+    /// Returns all topics by name. A large cluster's list is reused for some seconds.
+    pub(crate) async fn topics(&self) -> Result<Topics> {
+        let mut cached = self.topics.lock().await;
+        if let Some((topics, _)) = cached.as_ref().filter(|(_, expires)| Instant::now() < *expires) {
+            return Ok(topics.clone());
+        }
+        let topics: Topics = self.bulk.list_topics(true).await?.into();
+        let life = topic_list_life(topics.iter().map(|topic| topic.partitions.len()).sum());
+        *cached = Some((topics.clone(), Instant::now() + life));
+        Ok(topics)
+    }
+
+    pub(crate) async fn forget_topics(&self) {
+        *self.topics.lock().await = None;
+    }
+
+    /// Returns the latest sample, which is empty before the first one and while the cluster is down.
+    pub(crate) async fn sample(&self) -> Arc<Sample> {
+        let last = self.latest.borrow().clone();
+        if last.is_due() {
+            let _ = timeout(last.patience(), self.next_sample()).await;
+        }
+        self.latest.borrow().clone()
+    }
+
+    /// Waits for the next sample. The wait is bounded, because a logout ends the sampler.
+    pub(crate) async fn next_sample(&self) {
+        let mut latest = self.latest.subscribe();
+        let pause = latest.borrow().pause();
+        self.wanted.notify_one();
+        let _ = timeout(2 * pause, latest.changed()).await;
+    }
+
+    async fn keep_sampling(self: Arc<Self>) {
+        while self.visited.lock().elapsed() < HISTORY {
+            let before = self.latest.borrow().clone();
+            let sample = Sample::take(&self, &before).await;
+            let pause = sample.as_ref().unwrap_or(&before).pause();
+            match &sample {
+                Ok(sample) => self.history.lock().add(sample),
+                Err(problem) => tracing::debug!("the console took no sample: {}", problem.text),
+            }
+            drop(before);
+            self.latest.send_replace(Arc::new(sample.unwrap_or_default()));
+            sleep(pause).await;
+            let _ = timeout(pause * (UNWATCHED_PAUSE_FACTOR - 1), self.wanted.notified()).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn sampling_ends_after_the_last_visit_and_with_the_user() {
+        let client = ClientConfig { bootstrap_servers: Vec::new(), ..ClientConfig::default() };
+        let user = User::new(None, client);
+        let view = Arc::downgrade(&user.view());
+        sleep(HISTORY / 2).await;
+        assert_eq!(view.strong_count(), 1);
+        sleep(HISTORY).await;
+        assert_eq!(view.strong_count(), 0);
+
+        let view = Arc::downgrade(&user.view());
+        drop(user);
+        tokio::task::yield_now().await;
+        assert_eq!(view.strong_count(), 0);
+    }
+}

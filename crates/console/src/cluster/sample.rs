@@ -1,0 +1,206 @@
+//! One look at the cluster's offsets, sizes and lags.
+//!
+//! Kafka's protocol has no call for throughput. Rates are the growth of end offsets and of log sizes between
+//! two samples, which works with any cluster.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use klamm_client::{Admin, LogDir, OffsetSpec, Topic, TopicPartition, Uuid};
+use tokio::time::Instant;
+
+use super::{View, led_partitions, list_offsets, progress};
+use crate::limits::{CALL_PARTITIONS_MAX, SAMPLED_NAMES_MAX, sample_pause};
+use crate::problem::{Problem, Result};
+
+#[derive(Default)]
+pub(crate) struct Sample {
+    began: Option<Instant>,
+    ended: Option<Instant>,
+    partition_count: usize,
+    pub(crate) topics: HashMap<Arc<str>, TopicSample>,
+    /// The lag of each sampled group, by topic.
+    pub(crate) groups: BTreeMap<String, BTreeMap<Arc<str>, i64>>,
+    /// The number of groups, sampled or not; `None` if they could not be listed.
+    pub(crate) group_count: Option<usize>,
+    /// Log directories without their replicas, and the bytes in each. They need DESCRIBE on the cluster.
+    pub(crate) log_dirs: BTreeMap<i32, Vec<(LogDir, i64)>>,
+    pub(crate) lacks_quorum: bool,
+}
+
+pub(crate) struct TopicSample {
+    id: Uuid,
+    partitions: Vec<PartitionSample>,
+    pub(crate) records_per_second: Option<f64>,
+    pub(crate) bytes_per_second: Option<f64>,
+}
+
+#[derive(Clone, Copy, Default)]
+pub(crate) struct PartitionSample {
+    start: Option<i64>,
+    pub(crate) end: Option<i64>,
+    /// The size of the largest replica.
+    pub(crate) bytes: Option<i64>,
+}
+
+impl Sample {
+    pub(super) async fn take(view: &View, before: &Self) -> Result<Self> {
+        let topics = view.topics().await?;
+        let mut sample = Self { began: Some(Instant::now()), ..Self::default() };
+        sample.topics = topics.iter().map(|topic| (topic.name.clone(), TopicSample::new(topic))).collect();
+        // A lost leader costs its figures, but must not hide the state of the disks and of the quorum.
+        if let Err(problem) = sample.read_offsets(&view.bulk, &topics).await {
+            tracing::debug!("the console's sample lacks offsets: {}", problem.text);
+        }
+        // Asking without the right would put a denial into the brokers' audit log with every sample.
+        if !view.bulk.authorized_cluster_operations().await?.is_empty() {
+            sample.read_sizes(&view.bulk).await?;
+            let quorum = view.bulk.describe_quorum().await.map_err(Problem::from);
+            sample.lacks_quorum = quorum.is_err_and(|problem| problem.status.is_server_error());
+        }
+        sample.read_lags(view).await;
+        sample.derive_rates(before);
+        sample.ended = Some(Instant::now());
+        Ok(sample)
+    }
+
+    pub(super) fn pause(&self) -> Duration {
+        sample_pause(self.partition_count, self.groups.len())
+    }
+
+    /// Returns how long a page waits for the next sample. That of a large cluster takes too long to wait for.
+    pub(super) fn patience(&self) -> Duration {
+        Duration::from_millis(if self.partition_count > CALL_PARTITIONS_MAX { 0 } else { 700 })
+    }
+
+    pub(super) fn is_due(&self) -> bool {
+        self.ended.is_none_or(|ended| ended.elapsed() > self.pause())
+    }
+
+    pub(crate) fn partition(&self, name: &TopicPartition) -> PartitionSample {
+        let found =
+            self.topics.get(&name.topic).and_then(|topic| topic.partitions.get(name.partition as usize));
+        found.copied().unwrap_or_default()
+    }
+
+    /// `None` for a group that is not sampled or has no offsets.
+    pub(crate) fn lag(&self, group: &str) -> Option<i64> {
+        self.groups.get(group)?.values().copied().reduce(i64::saturating_add)
+    }
+
+    fn update(&mut self, name: &TopicPartition, change: impl FnOnce(&mut PartitionSample)) {
+        let topic = self.topics.get_mut(&name.topic);
+        if let Some(partition) = topic.and_then(|topic| topic.partitions.get_mut(name.partition as usize)) {
+            change(partition);
+        }
+    }
+
+    async fn read_offsets(&mut self, admin: &Admin, topics: &[Arc<Topic>]) -> Result<()> {
+        let partitions: Vec<_> = topics.iter().flat_map(|topic| led_partitions(topic)).collect();
+        self.partition_count = partitions.len();
+        for chunk in partitions.chunks(CALL_PARTITIONS_MAX) {
+            for (name, offset) in list_offsets(admin, chunk, OffsetSpec::Earliest).await? {
+                self.update(&name, |partition| partition.start = Some(offset));
+            }
+            for (name, offset) in list_offsets(admin, chunk, OffsetSpec::Latest).await? {
+                self.update(&name, |partition| partition.end = Some(offset));
+            }
+        }
+        Ok(())
+    }
+
+    async fn read_sizes(&mut self, admin: &Admin) -> Result<()> {
+        for node in admin.describe_cluster(false).await?.brokers {
+            for mut dir in admin.describe_log_dirs(node.broker.id).await.unwrap_or_default() {
+                let mut bytes = 0;
+                for replica in std::mem::take(&mut dir.replicas) {
+                    bytes += replica.size_bytes;
+                    self.update(&replica.partition, |it| it.bytes = it.bytes.max(Some(replica.size_bytes)));
+                }
+                self.log_dirs.entry(node.broker.id).or_default().push((dir, bytes));
+            }
+        }
+        Ok(())
+    }
+
+    async fn read_lags(&mut self, view: &View) {
+        let Ok(mut groups) = view.bulk.list_groups(&[], &[]).await else { return };
+        self.group_count = Some(groups.len());
+        let shown = view.history.lock().shown();
+        groups.sort_by_cached_key(|group| (!shown.contains(&group.id), group.state == "Empty"));
+        for group in groups.into_iter().take(SAMPLED_NAMES_MAX) {
+            let offsets = match progress(&view.bulk, &group.id, &group.protocol_type).await {
+                // Every further group of a lost coordinator would wait as long again.
+                Err(problem) if problem.status.is_server_error() => return,
+                offsets => offsets.unwrap_or_default(),
+            };
+            let mut lags = BTreeMap::new();
+            for (name, progress) in offsets {
+                if let Some(lag) = progress.lag(self.partition(&name).end) {
+                    *lags.entry(name.topic).or_default() += lag;
+                }
+            }
+            self.groups.insert(group.id, lags);
+        }
+    }
+
+    fn derive_rates(&mut self, before: &Self) {
+        let Some((now, then)) = self.began.zip(before.began) else { return };
+        let per_second = |growth: i64| growth as f64 / (now - then).as_secs_f64();
+        for (name, topic) in &mut self.topics {
+            let Some(before) = before.topics.get(name).filter(|before| before.id == topic.id) else {
+                continue;
+            };
+            topic.records_per_second = topic.growth(before, |it| it.end).map(per_second);
+            topic.bytes_per_second = topic.growth(before, |it| it.bytes).map(per_second);
+        }
+    }
+}
+
+impl TopicSample {
+    fn new(topic: &Topic) -> Self {
+        let partitions = vec![PartitionSample::default(); topic.partitions.len()];
+        Self { id: topic.id, partitions, records_per_second: None, bytes_per_second: None }
+    }
+
+    /// Returns the number of offsets in use. Compaction and transaction markers leave fewer records.
+    pub(crate) fn records(&self) -> Option<i64> {
+        self.partitions.iter().filter_map(|it| Some(it.end? - it.start?)).reduce(i64::saturating_add)
+    }
+
+    pub(crate) fn bytes(&self) -> Option<i64> {
+        self.partitions.iter().filter_map(|it| it.bytes).reduce(i64::saturating_add)
+    }
+
+    /// Partitions are compared one by one, so that one that returns or shrinks makes no spike.
+    fn growth(&self, before: &Self, figure: fn(&PartitionSample) -> Option<i64>) -> Option<i64> {
+        let pairs = self.partitions.iter().zip(&before.partitions);
+        pairs
+            .filter_map(|(now, then)| Some((figure(now)? - figure(then)?).max(0)))
+            .reduce(i64::saturating_add)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rates_ignore_partitions_that_return_or_shrink() {
+        let start = Instant::now();
+        let sample = |seconds, ends: [Option<i64>; 3]| {
+            let partitions = ends.map(|end| PartitionSample { end, ..Default::default() }).into();
+            let topic =
+                TopicSample { id: Uuid::ZERO, partitions, records_per_second: None, bytes_per_second: None };
+            let began = Some(start + Duration::from_secs(seconds));
+            Sample { began, topics: [("t".into(), topic)].into(), ..Sample::default() }
+        };
+        let mut now = sample(4, [Some(110), Some(9000), Some(0)]);
+        now.derive_rates(&sample(0, [Some(10), None, Some(70)]));
+        assert_eq!(
+            (now.topics["t"].records_per_second, now.topics["t"].bytes_per_second),
+            (Some(25.0), None)
+        );
+    }
+}

@@ -1,0 +1,92 @@
+//! From a request to its response: guards, assets, the session, then a page or a change.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::Request;
+use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
+use axum::http::request::Parts;
+use axum::http::{Method, StatusCode};
+use axum::response::{IntoResponse, Redirect, Response};
+use maud::html;
+use tokio::time::{Instant, timeout};
+
+use super::{Console, Fields, Visit, address, guard, live, login, path};
+use crate::limits::{FORM_BYTES_MAX, LOGIN_FORM_BYTES_MAX, STEP_TIMEOUT};
+use crate::pages;
+use crate::problem::{Problem, Result};
+use crate::view::{Page, alert, assets, layout};
+
+pub(super) async fn answer(console: Arc<Console>, request: Request) -> Response {
+    let (request, body) = request.into_parts();
+    let late = |_| Err(Problem::unavailable("The request took too long. A change may still take effect."));
+    let answered =
+        timeout(STEP_TIMEOUT, Box::pin(dispatch(console, &request, body))).await.unwrap_or_else(late);
+    let mut response = answered.unwrap_or_else(|problem| {
+        let body = html! { (alert(&problem)) a href="/" { "Go to the overview" } };
+        (problem.status, layout::bare(problem.title(), body)).into_response()
+    });
+    guard::add_headers(response.headers_mut());
+    response
+}
+
+async fn dispatch(console: Arc<Console>, request: &Parts, body: Body) -> Result<Response> {
+    guard::check(request, &console.config)?;
+    if let Some(asset) = assets::find(request.uri.path()) {
+        return Ok(asset);
+    }
+    let is_post = request.method == Method::POST;
+    match request.uri.path() {
+        "/login" if is_post => {
+            let fields = read_fields(request, body, LOGIN_FORM_BYTES_MAX).await?;
+            return Ok(login::log_in(&console, request, &fields).await);
+        }
+        "/logout" if is_post => return Ok(login::log_out(&console, request)),
+        "/login" => return Ok(Redirect::to("/").into_response()),
+        _ => {}
+    }
+    let token = console.sessions.token(request);
+    let Some(user) = console.sessions.user(token, Instant::now()).await? else {
+        return Ok(login::form(&console, &Fields::default(), &request.uri.to_string(), None));
+    };
+    let fields = read_fields(request, body, FORM_BYTES_MAX).await?;
+    let visit = Visit { console, cluster: user.view(), path: address::segments(request.uri.path()), fields };
+    if is_post {
+        Ok(change(&visit, user.name.as_deref()).await)
+    } else if guard::header(request, "accept") == "text/event-stream" {
+        live::stream(visit, token, guard::header(request, "last-event-id")).await
+    } else if let Some(bytes) = pages::download(&visit).await? {
+        Ok(([(CONTENT_TYPE, "application/octet-stream"), (CONTENT_DISPOSITION, "attachment")], bytes)
+            .into_response())
+    } else {
+        Ok(show(&visit, user.name.as_deref(), None).await)
+    }
+}
+
+async fn read_fields(request: &Parts, body: Body, bytes_max: usize) -> Result<Fields> {
+    let too_large = |_| Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "The form is too large for the console.");
+    let form = axum::body::to_bytes(body, bytes_max).await.map_err(too_large)?;
+    Ok(Fields::parse(request.uri.query().unwrap_or_default(), &form))
+}
+
+/// A form posts to the address of its page. After a refusal that page comes back with the visitor's input.
+async fn change(visit: &Visit, user: Option<&str>) -> Response {
+    let outcome = match visit.console.config.is_read_only {
+        true => Err(Problem::forbidden("This console is read-only.")),
+        false => pages::change(visit).await,
+    };
+    match outcome {
+        Ok(next) => {
+            tracing::info!(user = ?user, "the console made a change at {}", path(&visit.segments()));
+            Redirect::to(&next).into_response()
+        }
+        Err(problem) => show(visit, user, Some(problem)).await,
+    }
+}
+
+async fn show(visit: &Visit, user: Option<&str>, refusal: Option<Problem>) -> Response {
+    let mut page = pages::show(visit).await.unwrap_or_else(Page::of_problem);
+    page.problem = refusal.or(page.problem);
+    let status = page.problem.as_ref().map_or(StatusCode::OK, |problem| problem.status);
+    (status, layout::full(visit, user, &page)).into_response()
+}

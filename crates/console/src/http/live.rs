@@ -1,0 +1,68 @@
+//! Server-sent events. A page's own address is also that of its stream.
+//!
+//! The event `page` carries the page rendered anew, `rows` new records, and `problem` a text. A stream does
+//! its work only while the browser reads it, and ends with its session.
+
+use std::convert::Infallible;
+
+use axum::response::sse::{Event, KeepAlive};
+use axum::response::{IntoResponse, Response, Sse};
+use maud::Markup;
+use tokio::time::Instant;
+
+use super::Visit;
+use super::sessions::Token;
+use crate::pages;
+use crate::problem::Result;
+use crate::records::Tail;
+use crate::view::text::without_controls;
+
+struct Live {
+    visit: Visit,
+    token: Option<Token>,
+    tail: Option<Tail>,
+}
+
+/// A browser that reconnects sends the id of its last event, which is a tail's position.
+pub(super) async fn stream(visit: Visit, token: Option<Token>, last_id: &str) -> Result<Response> {
+    let tail = match visit.segments()[..] {
+        ["topics", topic] => Some(Tail::open(&visit, topic, last_id).await?),
+        _ => None,
+    };
+    let events = futures_util::stream::unfold(Some(Live { visit, token, tail }), |live| async {
+        let mut live = live?;
+        let (event, live) = match live.next().await {
+            Ok(event) => (event?, Some(live)),
+            Err(problem) => (event("problem", maud::html! { (problem.text) }), None),
+        };
+        Some((Ok::<_, Infallible>(event), live))
+    });
+    Ok(([("x-accel-buffering", "no")], Sse::new(events).keep_alive(KeepAlive::new())).into_response())
+}
+
+impl Live {
+    /// `None` once the session has ended.
+    async fn next(&mut self) -> Result<Option<Event>> {
+        let event = match &mut self.tail {
+            Some(tail) => {
+                let news = tail.next().await?;
+                event("rows", pages::tail_rows(&self.visit.path[1], &news)).id(tail.cursor())
+            }
+            None => {
+                self.visit.cluster.next_sample().await;
+                let page = pages::show(&self.visit).await?;
+                event("page", page.problem.map_or(Ok(page.body), Err)?)
+            }
+        };
+        let Some(user) = self.visit.console.sessions.user(self.token, Instant::now()).await? else {
+            return Ok(None);
+        };
+        self.visit.cluster = user.view();
+        Ok(Some(event))
+    }
+}
+
+/// Browsers drop an event without data, so a space follows the markup.
+fn event(name: &str, markup: Markup) -> Event {
+    Event::default().event(name).data(without_controls(&markup.0).replace('\r', "&#13;") + " ")
+}

@@ -1,0 +1,160 @@
+//! The HTTP server: its socket, and the state that all requests use.
+
+mod address;
+mod answer;
+mod guard;
+mod live;
+mod login;
+mod sessions;
+
+use std::convert::Infallible;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use axum::body::Body;
+use hyper::server::conn::http1;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use klamm_net::AsyncStream;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+use tokio_rustls::TlsAcceptor;
+
+pub(crate) use self::address::{Fields, path};
+use self::sessions::Sessions;
+use crate::Config;
+use crate::cluster::View;
+use crate::connect::Connect;
+use crate::limits::{CONNECTIONS_MAX, SEARCHES_MAX, STEP_TIMEOUT, TAILS_MAX};
+
+/// A console whose port is open.
+pub struct Server {
+    socket: std::net::TcpListener,
+    address: SocketAddr,
+    tls: Option<TlsAcceptor>,
+    console: Arc<Console>,
+}
+
+/// Why a console cannot start.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ServerError {
+    /// The port cannot be opened.
+    #[error("the console cannot listen on {0}: {1}")]
+    Listen(String, io::Error),
+    /// The key store of HTTPS cannot be used.
+    #[error("the console cannot serve HTTPS: {0}")]
+    Tls(#[from] klamm_net::SettingError),
+    /// The URL of the registry or of Connect is malformed.
+    #[error("the console needs the address of {0} as http://host:port or https://host:port")]
+    Url(&'static str),
+    /// A login was asked for, but the cluster would not check it.
+    #[error(
+        "the console's login needs the security.protocol SASL_SSL or SASL_PLAINTEXT, with PLAIN or SCRAM"
+    )]
+    Login,
+}
+
+pub(crate) struct Console {
+    pub(crate) config: Config,
+    pub(crate) registry: Option<klamm_registry::Client>,
+    pub(crate) connect: Option<Connect>,
+    pub(crate) searches: Semaphore,
+    pub(crate) tails: Arc<Semaphore>,
+    sessions: Sessions,
+}
+
+/// A request that has passed the guards and the login.
+pub(crate) struct Visit {
+    pub(crate) console: Arc<Console>,
+    pub(crate) cluster: Arc<View>,
+    /// The decoded segments of the path.
+    pub(crate) path: Vec<String>,
+    /// The query, followed by the posted form.
+    pub(crate) fields: Fields,
+}
+
+impl Server {
+    /// Checks the settings and opens the port. The cluster need not run yet.
+    pub fn bind(config: Config) -> Result<Self, ServerError> {
+        let tls = config.tls.as_ref().map(klamm_net::tls::TlsAcceptor::new).transpose()?;
+        let registry = config.registry_url.as_deref().map(klamm_registry::Client::new).transpose();
+        let connect = |url| Connect::new(url).ok_or(ServerError::Url("a Connect worker"));
+        let failed = |error| ServerError::Listen(config.listener.clone(), error);
+        let socket = std::net::TcpListener::bind(&config.listener).map_err(failed)?;
+        let address = socket.set_nonblocking(true).and(socket.local_addr()).map_err(failed)?;
+        let console = Console {
+            registry: registry.map_err(|_| ServerError::Url("the schema registry"))?,
+            connect: config.connect_url.as_deref().map(connect).transpose()?,
+            searches: Semaphore::new(SEARCHES_MAX),
+            tails: Arc::new(Semaphore::new(TAILS_MAX)),
+            sessions: Sessions::new(&config, address.port())?,
+            config,
+        };
+        if console.sessions.mechanisms().is_empty() && !address.ip().is_loopback() {
+            tracing::warn!(
+                "the console on {address} has no login; everyone who reaches it can use the cluster"
+            );
+        } else if tls.is_none() && !address.ip().is_loopback() {
+            tracing::warn!("the console on {address} receives passwords unencrypted; serve it over HTTPS");
+        }
+        Ok(Self { socket, address, tls: tls.map(|tls| tls.config().into()), console: Arc::new(console) })
+    }
+
+    /// Returns the address for a browser.
+    pub fn url(&self) -> String {
+        format!("{}://{}", if self.tls.is_some() { "https" } else { "http" }, self.address)
+    }
+
+    /// Serves on the current runtime. Dropping the future closes the port and all connections.
+    pub async fn serve(self) -> io::Result<Infallible> {
+        let mut socket = TcpListener::from_std(self.socket)?;
+        let mut connections = JoinSet::new();
+        loop {
+            let has_room = connections.len() < CONNECTIONS_MAX;
+            tokio::select! {
+                // Unlike tokio's own, this `accept` pauses and tries again after an error.
+                (stream, _) = axum::serve::Listener::accept(&mut socket), if has_room => {
+                    connections.spawn(serve_connection(stream, self.tls.clone(), self.console.clone()));
+                }
+                Some(ended) = connections.join_next() => {
+                    if let Ok(Err(error)) = ended {
+                        tracing::debug!("a connection to the console ended: {error}");
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// `axum::serve` sets no timer, so it would keep silent connections for ever.
+async fn serve_connection(
+    stream: TcpStream,
+    tls: Option<TlsAcceptor>,
+    console: Arc<Console>,
+) -> io::Result<()> {
+    stream.set_nodelay(true)?;
+    let stream: Box<dyn AsyncStream> = match tls {
+        Some(tls) => Box::new(tokio::time::timeout(STEP_TIMEOUT, tls.accept(stream)).await??),
+        None => Box::new(stream),
+    };
+    let service = hyper::service::service_fn(move |request: hyper::Request<hyper::body::Incoming>| {
+        let console = console.clone();
+        async move { Ok::<_, Infallible>(answer::answer(console, request.map(Body::new)).await) }
+    });
+    let mut http = http1::Builder::new();
+    http.timer(TokioTimer::new()).header_read_timeout(STEP_TIMEOUT);
+    http.serve_connection(TokioIo::new(stream), service).await.map_err(io::Error::other)
+}
+
+impl Visit {
+    pub(crate) fn segments(&self) -> Vec<&str> {
+        self.path.iter().map(String::as_str).collect()
+    }
+
+    /// Returns this page's address with some fields replaced; an empty value removes its field.
+    pub(crate) fn link(&self, changes: &[(&str, &str)]) -> String {
+        path(&self.segments()) + &self.fields.query_with(changes)
+    }
+}

@@ -1,0 +1,70 @@
+//! The bounds on the console's time and memory.
+
+use std::time::Duration;
+
+/// Browser connections. Inside a broker they use the broker's file descriptors.
+pub(crate) const CONNECTIONS_MAX: usize = 256;
+/// For a TLS handshake, for a request's head, for its body, and for rendering its page.
+pub(crate) const STEP_TIMEOUT: Duration = Duration::from_secs(30);
+/// A record of 1 MiB fits even if every byte is percent-encoded.
+pub(crate) const FORM_BYTES_MAX: usize = 4 << 20;
+pub(crate) const LOGIN_FORM_BYTES_MAX: usize = 64 << 10;
+pub(crate) const FORM_FIELDS_MAX: usize = 64;
+
+/// For the retries of a call to the cluster, and for a call to the registry or to Connect.
+pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const CONNECT_ANSWER_BYTES_MAX: usize = 16 << 20;
+
+pub(crate) const SESSIONS_MAX: usize = 1024;
+pub(crate) const SESSIONS_OF_USER_MAX: usize = 16;
+pub(crate) const SESSION_LIFE: Duration = Duration::from_secs(12 * 3600);
+/// Kafka keeps the connections of a deleted user open, so a session proves its password again this often.
+pub(crate) const LOGIN_CHECK_INTERVAL: Duration = Duration::from_secs(60);
+/// Logins in flight. A refused one keeps its place for the pause, which slows guessing down.
+pub(crate) const LOGINS_MAX: usize = 4;
+pub(crate) const REFUSED_LOGIN_PAUSE: Duration = Duration::from_millis(500);
+
+/// Rows of a table, and records of a page.
+pub(crate) const PAGE_ROWS: usize = 50;
+/// Partitions in one ListOffsets call and in one reset of offsets.
+pub(crate) const CALL_PARTITIONS_MAX: usize = 10_000;
+
+/// The span of charts. Sampling ends this long after a user's last visit.
+pub(crate) const HISTORY: Duration = Duration::from_secs(3600);
+pub(crate) const SERIES_POINTS_MAX: usize = 120;
+/// Topics with a history, and groups whose lag is sampled.
+pub(crate) const SAMPLED_NAMES_MAX: usize = 1000;
+/// Recently shown topics and groups, which are sampled before all others.
+pub(crate) const SHOWN_NAMES_MAX: usize = 200;
+/// Pauses between samples are this many times longer while no page is open.
+pub(crate) const UNWATCHED_PAUSE_FACTOR: u32 = 8;
+
+/// Returns the pause between samples. It grows with the cluster, so the load per second stays bounded.
+pub(crate) fn sample_pause(partitions: usize, groups: usize) -> Duration {
+    Duration::from_millis((2000 + partitions / 4 + groups * 20) as u64)
+}
+
+/// Returns how long a list of all topics is reused; not at all below 10,000 partitions.
+pub(crate) fn topic_list_life(partitions: usize) -> Duration {
+    Duration::from_secs((partitions / 10_000) as u64)
+}
+
+/// Searches that run at once; further ones wait.
+pub(crate) const SEARCHES_MAX: usize = 4;
+pub(crate) const SEARCH_PARTITIONS_MAX: usize = 500;
+/// After this time a search shows its matches and a link to go on.
+pub(crate) const SEARCH_TIME: Duration = Duration::from_secs(5);
+pub(crate) const FETCH_BYTES_MAX: i32 = 4 << 20;
+pub(crate) const TAILS_MAX: usize = 16;
+/// A live tail sends at most one page of records in this time, and reads at most so many bytes.
+pub(crate) const TAIL_INTERVAL: Duration = Duration::from_millis(500);
+pub(crate) const TAIL_BYTES_MAX: usize = 8 << 20;
+
+/// Bytes of a key or value in a list, and on the record's own page.
+pub(crate) const PREVIEW_BYTES: usize = 200;
+pub(crate) const SHOWN_BYTES_MAX: usize = 128 << 10;
+/// Larger Avro and Protobuf values are shown as bytes.
+pub(crate) const DECODED_BYTES_MAX: usize = 2 << 20;
+/// Binary values can look as if they named a schema. A page gives the registry up after so many unknown ids.
+pub(crate) const UNKNOWN_SCHEMAS_MAX: usize = 32;
+pub(crate) const DIAGRAM_NODES_MAX: usize = 300;

@@ -1,0 +1,136 @@
+//! Listing, adding and removing ACLs.
+
+use klamm_client::{
+    Acl, AclFilter, AclOperation, AclResourceType, AdminError, ErrorCode, PatternType, Permission, Principal,
+};
+use maud::{Markup, html};
+
+use super::done;
+use crate::http::{Fields, Visit};
+use crate::problem::{Problem, Result, only};
+use crate::view::table::Column::{Action, Long, Short};
+use crate::view::table::{Paged, cells};
+use crate::view::{Page, Tone, badge, empty, form, text};
+
+pub(super) async fn list(visit: &Visit) -> Result<Page> {
+    let mut acls = match visit.cluster.admin.describe_acls(&AclFilter::default()).await {
+        Err(AdminError::Refused { refusal, .. }) if refusal.code == ErrorCode::SECURITY_DISABLED => {
+            let advice = html! {
+                "Every client may do everything. The setting " code { "authorizer.class.name" }
+                " turns ACLs on."
+            };
+            return Ok(Page::new("ACLs", empty("This cluster does not use ACLs", advice)));
+        }
+        acls => acls?,
+    };
+    let fields = &visit.fields;
+    acls.retain(|acl| fields.selects(&acl.principal.to_string()) || fields.selects(&acl.resource_name));
+    acls.sort_by_cached_key(|it| {
+        (it.principal.clone(), it.resource_type, it.resource_name.clone(), it.operation, it.host.clone())
+    });
+    let columns =
+        [Long("Principal"), Short("Permission"), Short("Operation"), Short("Host"), Long("Resource"), Action];
+    let mut number = 0;
+    let table = Paged::new(visit, &acls).table(
+        columns,
+        empty("No ACLs yet", "Rights that you add appear here."),
+        |acl| {
+            number += 1;
+            let tone = if acl.permission == Permission::Allow { Tone::Good } else { Tone::Bad };
+            let principal = text::name(&acl.principal.to_string());
+            cells![
+                principal,
+                badge(tone, acl.permission.name()),
+                acl.operation.name(),
+                acl.host,
+                resource(acl),
+                removal(acl, number)
+            ]
+        },
+    );
+    let body = html! {
+        (addition(fields)) (form::filter(fields, "Part of a principal or resource", html! {})) (table)
+    };
+    Ok(Page::new("ACLs", body))
+}
+
+pub(super) async fn change(visit: &Visit) -> Result<String> {
+    let admin = &visit.cluster.admin;
+    if let Some(removed) = form::read_exact(&visit.fields, "remove") {
+        let filter = AclFilter::from(&read(|name| removed.get(name))?);
+        if only(admin.delete_acls(&[filter]).await?)?.is_empty() {
+            return Err(Problem::missing("The cluster has no such ACL."));
+        }
+    } else {
+        visit.fields.required("principal")?;
+        let acl = read(|name| visit.fields.get(name).trim())?;
+        only(admin.create_acls(&[acl]).await?)?;
+    }
+    Ok(done(&["acls"], "saved"))
+}
+
+fn read<'f>(field: impl Fn(&str) -> &'f str) -> Result<Acl> {
+    let or = |name, default| Some(field(name)).filter(|text| !text.is_empty()).unwrap_or(default);
+    let principal = field("principal").parse().unwrap_or_else(|_| Principal::user(field("principal")));
+    let acl = || {
+        let kind = AclResourceType::from_name(field("type"))?;
+        let name = or("resource", if kind == AclResourceType::Cluster { "kafka-cluster" } else { "" });
+        let resource = (kind, PatternType::from_name(field("pattern"))?, name);
+        let (permission, operation) =
+            (Permission::from_name(field("permission"))?, AclOperation::from_name(field("operation"))?);
+        Some(Acl::new(permission, principal, or("host", "*"), operation, resource))
+    };
+    acl().ok_or_else(|| Problem::invalid("Choose a permission, an operation, a resource type and a pattern."))
+}
+
+fn resource(acl: &Acl) -> String {
+    let kind = acl.resource_type.name().to_lowercase().replace('_', " ");
+    match (acl.pattern_type, &*acl.resource_name) {
+        (PatternType::Prefixed, prefix) => format!("{kind}s that begin with {}", text::name(prefix)),
+        (PatternType::Literal, "*") => format!("all {kind}s"),
+        (PatternType::Literal, name) => format!("{kind} {}", text::name(name)),
+    }
+}
+
+fn removal(acl: &Acl, number: usize) -> Markup {
+    let (permission, operation, principal) =
+        (acl.permission.name(), acl.operation.name(), acl.principal.to_string());
+    let fields = [
+        ("permission", permission),
+        ("principal", &principal),
+        ("operation", operation),
+        ("host", &acl.host),
+        ("type", acl.resource_type.name()),
+        ("pattern", acl.pattern_type.name()),
+        ("resource", &acl.resource_name),
+    ];
+    let question = format!("Remove {permission} {operation} on {} for {principal}?", resource(acl));
+    form::confirm(&format!("remove-{number}"), "Remove", &question, form::exact("remove", &fields))
+}
+
+fn addition(fields: &Fields) -> Markup {
+    let twice = |name| (name, name);
+    let types = AclResourceType::ALL.iter().map(|it| twice(it.name()));
+    let patterns = PatternType::ALL.iter().map(|it| twice(it.name()));
+    // ALL comes last, so that it is never granted by oversight.
+    let operations = AclOperation::ALL[1..].iter().chain([&AclOperation::All]);
+    html! {
+        details.card.changes open[fields.has("permission")] {
+            summary { "Add an ACL" }
+            form.stack method="post" {
+                div.row {
+                    (form::select(fields, "permission", "Permission", ["ALLOW", "DENY"].map(twice)))
+                    (form::input(fields, "principal", "Principal", "User:alice"))
+                    (form::select(fields, "operation", "Operation", operations.map(|it| twice(it.name()))))
+                    (form::input(fields, "host", "Host", "*"))
+                }
+                div.row {
+                    (form::select(fields, "type", "Resource type", types))
+                    (form::select(fields, "pattern", "Pattern", patterns))
+                    (form::input(fields, "resource", "Resource name", "A name, a prefix, or *"))
+                    button.primary { "Add ACL" }
+                }
+            }
+        }
+    }
+}

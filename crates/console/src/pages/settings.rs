@@ -1,0 +1,104 @@
+//! Settings of topics and brokers. A topic's settings can be changed one at a time.
+
+use klamm_client::{AlterConfig, ConfigChange, ConfigEntry, ConfigResource, ConfigSource, ResourceType};
+use klamm_config::setting::Scope;
+use maud::{Markup, html};
+
+use super::done;
+use crate::connect::HIDDEN;
+use crate::http::Visit;
+use crate::problem::{Result, only};
+use crate::view::table::Column::{Action, Long, Short};
+use crate::view::table::{Paged, cells};
+use crate::view::text::{cut, size};
+use crate::view::time::{duration, parse_duration};
+use crate::view::{Tone, badge, form};
+
+/// Settings that come first in the list, after those that the topic sets.
+const EVERYDAY: [&str; 4] = ["cleanup.policy", "max.message.bytes", "retention.bytes", "retention.ms"];
+
+pub(super) async fn list(visit: &Visit, resource: ConfigResource) -> Result<Markup> {
+    let scope = if resource.kind == ResourceType::Topic { Scope::Topic } else { Scope::Broker };
+    let mut entries = only(visit.cluster.admin.describe_configs(&[resource], false).await?)?;
+    entries.retain(|entry| visit.fields.selects(&entry.name));
+    entries.sort_by_cached_key(|it| {
+        (
+            it.source != ConfigSource::DynamicTopic,
+            !EVERYDAY.contains(&&*it.name),
+            !it.is_set(),
+            it.name.clone(),
+        )
+    });
+    let columns = [Long("Setting"), Long("Value"), Short("Source"), Action];
+    let table = Paged::new(visit, &entries).table(columns, html! {}, |entry| {
+        let meaning =
+            klamm_config::table::find(scope, &entry.name).map(|setting| setting.doc.replace('`', ""));
+        let edit = html! {
+            @if scope == Scope::Topic && !entry.is_read_only { (editor(entry, meaning.as_deref())) }
+        };
+        cells![html! { span title=[&meaning] { (entry.name) } }, value(entry), source(entry), edit]
+    });
+    Ok(html! { div.stack { (form::filter(&visit.fields, "Part of a setting's name", html! {})) (table) } })
+}
+
+pub(super) async fn change(visit: &Visit, topic: &str) -> Result<String> {
+    let name = visit.fields.required("name")?.to_owned();
+    let change = match visit.fields.has("unset") {
+        true => ConfigChange::Delete,
+        false => ConfigChange::Set(without_unit(&name, visit.fields.get("value").trim())),
+    };
+    let changes = [(ConfigResource::topic(topic), vec![AlterConfig { name, change }])];
+    only(visit.cluster.admin.alter_configs(&changes, false).await?)?;
+    Ok(done(&["topics", topic, "settings"], "saved"))
+}
+
+/// Returns `7d` of a setting in milliseconds as `604800000`, and any other value as it is.
+pub(super) fn without_unit(name: &str, value: &str) -> String {
+    parse_duration(value)
+        .filter(|_| name.ends_with(".ms"))
+        .map_or_else(|| value.to_owned(), |ms| ms.to_string())
+}
+
+fn value(entry: &ConfigEntry) -> Markup {
+    let text = if entry.is_sensitive { HIDDEN } else { entry.value.as_deref().unwrap_or("null") };
+    let readable = match (entry.name.rsplit('.').next(), text.parse()) {
+        (_, Ok(i64::MAX)) => Some("unlimited".to_owned()),
+        (Some("ms"), Ok(ms @ 1000..)) => Some(duration(ms)),
+        (Some("bytes"), Ok(bytes @ 1000..)) => Some(size(bytes)),
+        _ => None,
+    };
+    html! { code { (cut(text, 1000)) } @if let Some(readable) = readable { span.muted { " · " (readable) } } }
+}
+
+fn source(entry: &ConfigEntry) -> Markup {
+    match entry.source {
+        ConfigSource::DynamicTopic => badge(Tone::Good, "This topic"),
+        ConfigSource::DynamicBroker => badge(Tone::Plain, "Broker"),
+        ConfigSource::DynamicDefaultBroker => badge(Tone::Plain, "Cluster"),
+        ConfigSource::StaticBroker => badge(Tone::Plain, "Broker's file"),
+        _ => html! { span.muted { "Default" } },
+    }
+}
+
+fn editor(entry: &ConfigEntry, meaning: Option<&str>) -> Markup {
+    let name = &entry.name;
+    html! {
+        button.changes popovertarget=(name) aria-label={ "Edit " (name) } { "Edit" }
+        div.card.padded id=(name) popover role="dialog" aria-label=(name) {
+            form.stack method="post" {
+                (form::hidden("name", name))
+                label { (name) input name="value" value=[&entry.value] autocomplete="off"; }
+                p.muted {
+                    (meaning.unwrap_or_default()) @if name.ends_with(".ms") { " Units work too: 12h, 7d." }
+                }
+                div.actions {
+                    button.primary { "Save" }
+                    @if entry.source == ConfigSource::DynamicTopic {
+                        button name="unset" value="on" { "Use the default" }
+                    }
+                    button type="button" popovertarget=(name) popovertargetaction="hide" { "Cancel" }
+                }
+            }
+        }
+    }
+}

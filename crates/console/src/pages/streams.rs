@@ -1,0 +1,108 @@
+//! Streams applications, drawn from the topology that their group's coordinator knows (KIP-1071).
+
+use klamm_client::{StreamsApplication, StreamsThread};
+use maud::{Markup, html};
+
+use super::groups;
+use crate::cluster::Sample;
+use crate::http::{Visit, path};
+use crate::problem::Result;
+use crate::view::diagram::{Diagram, Node};
+use crate::view::table::Column::{Long, Number, Short};
+use crate::view::table::{Paged, cells};
+use crate::view::text::{self, compact, count, known, plural};
+use crate::view::{Page, empty, facts, form, link, live, section, state};
+
+pub(super) async fn list(visit: &Visit) -> Result<Page> {
+    // Brokers before Kafka 3.8 cannot filter by type.
+    let mut groups = visit.cluster.admin.list_groups(&[], &[]).await?;
+    groups.retain(|group| group.kind.eq_ignore_ascii_case("streams") && visit.fields.selects(&group.id));
+    let sample = visit.cluster.sample().await;
+    let advice = html! {
+        "Applications with " code { "group.protocol=streams" } " appear here, all others under " a
+            href="/groups" { "Groups" } "."
+    };
+    let (columns, nothing) =
+        ([Long("Application"), Short("State"), Number("Lag")], empty("No Streams applications yet", advice));
+    let table = Paged::new(visit, &groups).table(columns, nothing, |it| {
+        cells![link("streams", &it.id), state(&it.state), groups::lag(visit, &sample, &it.id)]
+    });
+    let filter = form::filter(&visit.fields, "Part of an application id", html! {});
+    Ok(Page::new("Streams applications", html! { (filter) (live("streams", table)) }))
+}
+
+pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
+    let application = visit.cluster.admin.describe_streams_application(id).await?;
+    let sample = visit.cluster.sample().await;
+    let columns = [Long("Thread"), Short("Host"), Long("Active tasks"), Long("Standby"), Long("Warm-up")];
+    let nothing = empty("No threads", "The application is not running.");
+    let topology = html! {
+        (diagram(id, &application, &sample).draw())
+        p.muted { "Applications do not tell the brokers their output topics, so these are not drawn." }
+    };
+    let content = html! {
+        (facts(&[
+            ("State", &state(&application.state)),
+            ("Lag", &known(sample.lag(id), count)),
+            ("Threads", &application.members.len()),
+            ("Subtopologies", &application.subtopologies.len()),
+        ]))
+        (section("Topology", topology))
+        (section("Threads", Paged::new(visit, &application.members).table(columns, nothing, thread)))
+    };
+    let actions = html! { a.button href=(path(&["groups", id])) { "Offsets and lag" } };
+    Ok(Page::new(id, live("application", content)).actions(actions))
+}
+
+fn diagram(id: &str, application: &StreamsApplication, sample: &Sample) -> Diagram {
+    let mut diagram = Diagram::default();
+    for subtopology in &application.subtopologies {
+        let tasks = application
+            .members
+            .iter()
+            .flat_map(|it| &it.tasks.active)
+            .filter(|(of, _)| *of == subtopology.id);
+        let (name, detail) =
+            (format!("Subtopology {}", subtopology.id), plural(tasks.count(), "active task"));
+        let own = diagram.add(Node { label: name.clone(), name, detail, class: "subtopology", href: None });
+        let repartitioned = subtopology.repartition_sources.iter().map(|it| (&it.name, "repartition"));
+        for (name, role) in subtopology.source_topics.iter().map(|it| (it, "input")).chain(repartitioned) {
+            let source = diagram.add(topic(id, name, role, sample));
+            diagram.connect(source, own);
+        }
+        let changelogs = subtopology.changelogs.iter().map(|it| (&it.name, "changelog"));
+        for (name, role) in
+            subtopology.repartition_sinks.iter().map(|it| (it, "repartition")).chain(changelogs)
+        {
+            let sink = diagram.add(topic(id, name, role, sample));
+            diagram.connect(own, sink);
+        }
+    }
+    diagram
+}
+
+fn topic(application: &str, name: &str, role: &'static str, sample: &Sample) -> Node {
+    let rate = sample.topics.get(name).and_then(|it| it.records_per_second);
+    let lag = sample.groups.get(application).and_then(|lags| lags.get(name));
+    let figures = [
+        rate.map(|it| format!(" · {}/s", compact(it))),
+        lag.map(|it| format!(" · lag {}", compact(*it as f64))),
+    ];
+    let short =
+        name.strip_prefix(&format!("{application}-")).and_then(|it| it.strip_suffix(&format!("-{role}")));
+    Node {
+        name: name.to_owned(),
+        label: short.unwrap_or(name).to_owned(),
+        detail: role.to_owned() + &figures.map(Option::unwrap_or_default).concat(),
+        class: role,
+        href: Some(path(&["topics", name])),
+    }
+}
+
+fn thread(thread: &StreamsThread) -> [Markup; 5] {
+    let [active, standby, warmup] =
+        [&thread.tasks.active, &thread.tasks.standby, &thread.tasks.warmup].map(|tasks| {
+            text::list(tasks.iter().map(|(subtopology, partition)| format!("{subtopology}_{partition}")))
+        });
+    cells![text::name(&thread.client_id), thread.client_host.trim_start_matches('/'), active, standby, warmup]
+}

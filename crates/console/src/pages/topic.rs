@@ -1,0 +1,153 @@
+//! One topic: its tabs, its partitions, its readers, and its deletion.
+
+use klamm_client::{ConfigResource, NewPartitions, OffsetSpec, Topic, TopicPartition};
+use maud::{Markup, html};
+
+use super::health::Health;
+use super::topics::replication_factor;
+use super::{browser, done, no_such_page, produce, settings};
+use crate::cluster::{Sample, TopicSample, led_partitions, list_offsets};
+use crate::http::{Visit, path};
+use crate::problem::{Problem, Result, only};
+use crate::view::chart::{COLLECTING, chart};
+use crate::view::table::Column::{Long, Number, Short};
+use crate::view::table::{Paged, cells};
+use crate::view::text::{compact, count, known, list, plural, size};
+use crate::view::{Page, empty, form, link, live};
+
+const TABS: [(&str, &str); 4] =
+    [("", "Records"), ("partitions", "Partitions"), ("readers", "Readers"), ("settings", "Settings")];
+
+/// A tab that fails keeps the head, since the user may have the rights for another one.
+pub(super) async fn show(visit: &Visit, name: &str, tab: &str) -> Result<Page> {
+    let topic = visit.cluster.topic(name).await?;
+    let sample = visit.cluster.sample().await;
+    let body = match tab {
+        "" => browser::results(visit, &topic).await,
+        "partitions" => partitions(visit, &topic, &sample).await,
+        "readers" => Ok(readers(visit, name, &sample)),
+        "settings" => settings::list(visit, ConfigResource::topic(name)).await,
+        "produce" => Ok(produce::form(visit, name)),
+        "delete" => Ok(deletion_form(visit, name)),
+        _ => return Err(no_such_page()),
+    };
+    let base = path(&["topics", name]);
+    let head = html! {
+        p.summary {
+            (Health::of_topic(&topic))
+            span { (plural(topic.partitions.len(), "partition")) }
+            span { (plural(replication_factor(&topic), "replica")) }
+            @if let Some(bytes) = sample.topics.get(name).and_then(TopicSample::bytes) {
+                span { (size(bytes)) }
+            }
+        }
+        nav.tabs aria-label="Topic" {
+            @for (segment, label) in TABS {
+                a href=(format!("{base}/{segment}").trim_end_matches('/'))
+                    aria-current=[(segment == tab).then_some("page")] {
+                    (label)
+                }
+            }
+        }
+        @if tab.is_empty() { (browser::form(visit)) }
+    };
+    let actions = html! {
+        @if tab == "settings" { a.button.danger.changes href={ (base) "/delete" } { "Delete topic…" } }
+        @if tab != "produce" { a.button.primary.changes href={ (base) "/produce" } { "Produce record" } }
+    };
+    Ok(Page {
+        head,
+        actions,
+        problem: body.as_ref().err().cloned(),
+        ..Page::new(name, body.unwrap_or_default())
+    })
+}
+
+pub(super) async fn add_partitions(visit: &Visit, name: &str) -> Result<String> {
+    let total = visit.fields.number("total")?.ok_or_else(|| Problem::invalid("Fill in the new total."))?;
+    let wanted = [(name.to_owned(), NewPartitions { total, assignment: None })].into();
+    only(visit.cluster.admin.create_partitions(&wanted, false).await?)?;
+    Ok(done(&["topics", name, "partitions"], "saved"))
+}
+
+pub(super) async fn delete(visit: &Visit, name: &str) -> Result<String> {
+    if visit.fields.get("name").trim() != name {
+        return Err(Problem::invalid(format!("Nothing was deleted. Type “{name}” to confirm.")));
+    }
+    only(visit.cluster.admin.delete_topics([name]).await?)?;
+    Ok(done(&["topics"], "deleted"))
+}
+
+async fn partitions(visit: &Visit, topic: &Topic, sample: &Sample) -> Result<Markup> {
+    let mut all: Vec<_> = topic.partitions.iter().collect();
+    all.sort_by_key(|partition| std::cmp::Reverse(Health::of(partition)));
+    let page = Paged::new(visit, &all);
+    let shown: Vec<_> =
+        led_partitions(topic).filter(|name| page.items.iter().any(|it| it.index == name.partition)).collect();
+    let starts = list_offsets(&visit.cluster.admin, &shown, OffsetSpec::Earliest).await?;
+    let ends = list_offsets(&visit.cluster.admin, &shown, OffsetSpec::Latest).await?;
+    let columns = [
+        Short("Partition"),
+        Short("State"),
+        Short("Leader"),
+        Short("Replicas"),
+        Short("In sync"),
+        Number("Start offset"),
+        Number("End offset"),
+        Number("Size"),
+    ];
+    let table = page.table(columns, html! {}, |partition| {
+        let name = TopicPartition::new(&topic.name, partition.index);
+        cells![
+            html! { a href=(browser::address(&name, None)) { "Partition " (partition.index) } },
+            Health::of(partition),
+            list(partition.leader),
+            list(&partition.replicas),
+            list(&partition.isr),
+            known(starts.get(&name), i64::to_string),
+            known(ends.get(&name), i64::to_string),
+            known(sample.partition(&name).bytes, size),
+        ]
+    });
+    let rates = visit.cluster.history.lock().of_topic(&topic.name);
+    let question = "Keys will map to other partitions afterwards, and partitions cannot be removed again.";
+    let total = form::input(&visit.fields, "total", "New total", &format!("More than {}", all.len()));
+    Ok(html! {
+        (live("partitions", html! { (chart("Records in per second", &rates, compact, COLLECTING)) (table) }))
+        div { (form::confirm("add", "Add partitions", question, total)) }
+    })
+}
+
+fn readers(visit: &Visit, topic: &str, sample: &Sample) -> Markup {
+    let readers: Vec<_> =
+        sample.groups.iter().filter_map(|(id, lags)| Some((id, lags.get(topic)?))).collect();
+    let nothing = match sample.group_count {
+        Some(_) => {
+            empty("No readers found", "A group appears here once it has committed offsets of this topic.")
+        }
+        None => empty("The readers are not known yet", COLLECTING),
+    };
+    let columns = [Long("Group"), Number("Lag on this topic")];
+    let content = html! {
+        @if let Some(all) = sample.group_count.filter(|all| *all > sample.groups.len()) {
+            p.notice.warning {
+                "Only " (count(sample.groups.len())) " of " (count(all))
+                " groups were sampled. The topic may have more readers."
+            }
+        }
+        (Paged::new(visit, &readers).table(columns, nothing, |(id, lag)| cells![link("groups", id), count(lag)]))
+    };
+    live("readers", content)
+}
+
+fn deletion_form(visit: &Visit, name: &str) -> Markup {
+    html! {
+        form.card.padded.stack.narrow method="post" {
+            p { "This deletes " strong { (name) } " with all its records. It cannot be undone." }
+            (form::input(&visit.fields, "name", "Type the topic's name to confirm", ""))
+            div.actions {
+                button.primary.danger { "Delete topic" } a.button href=(path(&["topics", name])) { "Cancel" }
+            }
+        }
+    }
+}

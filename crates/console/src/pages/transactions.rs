@@ -1,0 +1,73 @@
+//! Transactional ids, the open transactions first.
+
+use klamm_client::TransactionFilter;
+use maud::html;
+
+use super::{browser, done};
+use crate::http::Visit;
+use crate::problem::Result;
+use crate::view::table::Column::{Long, Number, Short};
+use crate::view::table::{Paged, cells};
+use crate::view::text::{self, known};
+use crate::view::time::{ago, duration};
+use crate::view::{Page, broker_link, empty, facts, form, link, live, section, state};
+
+const OPEN: &str = "Ongoing";
+
+pub(super) async fn list(visit: &Visit) -> Result<Page> {
+    let mut all = visit.cluster.admin.list_transactions(&TransactionFilter::default()).await?;
+    all.retain(|it| visit.fields.selects(&it.transactional_id));
+    all.sort_by_key(|it| it.state != OPEN);
+    let columns = [Long("Transactional id"), Short("State"), Short("Coordinator"), Number("Producer id")];
+    let nothing = empty("No transactions yet", "Producers with a transactional.id appear here.");
+    let table = Paged::new(visit, &all).table(columns, nothing, |it| {
+        cells![
+            link("transactions", &it.transactional_id),
+            state(&it.state),
+            broker_link(it.coordinator),
+            it.producer_id
+        ]
+    });
+    let filter = form::filter(&visit.fields, "Part of a transactional id", html! {});
+    Ok(Page::new("Transactions", html! { (filter) (live("transactions", table)) }))
+}
+
+pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
+    let transaction = visit.cluster.admin.describe_transaction(id).await?;
+    let page = Paged::new(visit, &transaction.partitions);
+    // The first offsets need READ on the topics, which the rest of the page does not.
+    let producers = visit.cluster.admin.describe_producers(page.items).await.unwrap_or_default();
+    let nothing = empty("No open transaction", "No read_committed consumer is waiting for this producer.");
+    let table = page.table([Long("Topic"), Number("Partition"), Number("First offset")], nothing, |name| {
+        let mut states =
+            producers.iter().filter(|(of, _)| of == name).flat_map(|(_, states)| states).flatten();
+        let first = states
+            .find(|it| it.producer_id == transaction.producer_id)
+            .and_then(|it| it.current_transaction_start_offset);
+        cells![
+            link("topics", &name.topic),
+            name.partition,
+            html! { a href=(browser::address(name, first)) { (text::list(first)) } }
+        ]
+    });
+    let facts = facts(&[
+        ("State", &state(&transaction.state)),
+        ("Began", &known(transaction.start_ms, ago)),
+        ("Timeout", &duration(transaction.timeout_ms.into())),
+        ("Producer id", &transaction.producer_id),
+        ("Epoch", &transaction.producer_epoch),
+        ("Coordinator", &broker_link(transaction.coordinator)),
+    ]);
+    let question =
+        "This fences the producer, which then has to be restarted, and aborts its open transaction.";
+    let actions =
+        html! { @if transaction.state == OPEN { (form::confirm("abort", "Abort", question, html! {})) } };
+    Ok(Page::new(id, live("transaction", html! { (facts) (section("Partitions", table)) })).actions(actions))
+}
+
+pub(super) async fn abort(visit: &Visit, id: &str) -> Result<String> {
+    // Fencing would create an unknown id.
+    visit.cluster.admin.describe_transaction(id).await?;
+    visit.cluster.admin.fence_producer(id).await?;
+    Ok(done(&["transactions", id], "aborted"))
+}

@@ -1,0 +1,72 @@
+//! SCRAM users. A password never comes back in a page.
+
+use klamm_client::{ScramCredentialInfo, ScramMechanism};
+use maud::{Markup, html};
+
+use super::done;
+use crate::http::{Fields, Visit};
+use crate::problem::{Problem, Result};
+use crate::view::table::Column::{Action, Long, Short};
+use crate::view::table::{Paged, cells};
+use crate::view::{Page, empty, form, text};
+
+/// The default of Kafka's tools.
+const ITERATIONS: u32 = 4096;
+
+pub(super) async fn list(visit: &Visit) -> Result<Page> {
+    let users = visit.cluster.admin.describe_user_scram_credentials(&[]).await?;
+    let users = users.iter().filter(|(name, _)| visit.fields.selects(name));
+    let rows: Vec<_> =
+        users.flat_map(|(name, all)| all.iter().map(move |it| (name, it))).enumerate().collect();
+    let nothing = empty(
+        "No SCRAM users yet",
+        "Users of PLAIN, OAuth, Kerberos and certificates are kept outside the cluster.",
+    );
+    let columns = [Long("User"), Short("Mechanism"), Short("Iterations"), Short("Rights"), Action];
+    let table = Paged::new(visit, &rows).table(columns, nothing, |(number, (name, credential))| {
+        let mechanism = credential.mechanism.mechanism_name();
+        let acls = html! {
+            a href={ "/acls" (Fields::default().query_with(&[("q", &format!("User:{name}"))])) } { "ACLs" }
+        };
+        let question = format!("Delete the {mechanism} password of {name}? The user's ACLs stay.");
+        let fields = form::exact("delete", &[("user", name), ("mechanism", mechanism)]);
+        let deletion = form::confirm(&format!("delete-{number}"), "Delete", &question, fields);
+        cells![text::name(name), mechanism, credential.iterations, acls, deletion]
+    });
+    Ok(Page::new(
+        "Users",
+        html! { (addition(&visit.fields)) (form::filter(&visit.fields, "Part of a name", html! {})) (table) },
+    ))
+}
+
+pub(super) async fn change(visit: &Visit) -> Result<String> {
+    let (admin, fields) = (&visit.cluster.admin, &visit.fields);
+    if let Some(deleted) = form::read_exact(fields, "delete") {
+        admin.delete_user_scram_credential(deleted.get("user"), mechanism(&deleted)?).await?;
+    } else {
+        fields.required("password")?;
+        let info = ScramCredentialInfo { mechanism: mechanism(fields)?, iterations: ITERATIONS };
+        admin.set_user_scram_credential(fields.required("user")?, info, fields.get("password")).await?;
+    }
+    Ok(done(&["users"], "saved"))
+}
+
+fn mechanism(fields: &Fields) -> Result<ScramMechanism> {
+    let found = ScramMechanism::ALL.iter().find(|it| it.mechanism_name() == fields.get("mechanism"));
+    found.copied().ok_or_else(|| Problem::invalid("Choose a mechanism."))
+}
+
+fn addition(fields: &Fields) -> Markup {
+    let mechanisms = ScramMechanism::ALL.iter().map(|it| (it.mechanism_name(), it.mechanism_name()));
+    html! {
+        details.card.changes open[fields.has("mechanism")] {
+            summary { "Add a user or change a password" }
+            form.row method="post" {
+                (form::input(fields, "user", "User", ""))
+                label { "Password" input type="password" name="password" autocomplete="new-password" required; }
+                (form::select(fields, "mechanism", "Mechanism", mechanisms))
+                button.primary { "Save user" }
+            }
+        }
+    }
+}

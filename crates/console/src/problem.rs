@@ -1,0 +1,149 @@
+//! Why a page or a change failed, in words for the visitor.
+
+use axum::http::StatusCode;
+use klamm_client::{
+    AdminError, ConfigError, ConsumeError, DeliveryError, ErrorCode, Outcomes, RecordError, Refusal,
+    RequestError, SendError,
+};
+
+pub(crate) type Result<T, E = Problem> = std::result::Result<T, E>;
+
+#[derive(Clone, Debug)]
+pub(crate) struct Problem {
+    pub(crate) status: StatusCode,
+    pub(crate) text: String,
+}
+
+impl Problem {
+    pub(crate) fn new(status: StatusCode, text: impl ToString) -> Self {
+        Self { status, text: text.to_string() }
+    }
+
+    pub(crate) fn invalid(text: impl ToString) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, text)
+    }
+
+    pub(crate) fn forbidden(text: impl ToString) -> Self {
+        Self::new(StatusCode::FORBIDDEN, text)
+    }
+
+    pub(crate) fn missing(text: impl ToString) -> Self {
+        Self::new(StatusCode::NOT_FOUND, text)
+    }
+
+    pub(crate) fn unavailable(text: impl ToString) -> Self {
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, text)
+    }
+
+    pub(crate) fn title(&self) -> &'static str {
+        match self.status {
+            StatusCode::FORBIDDEN => "Not allowed",
+            StatusCode::NOT_FOUND => "Not found",
+            StatusCode::SERVICE_UNAVAILABLE => "No answer",
+            _ => "That did not work",
+        }
+    }
+
+    fn refused(code: ErrorCode, detail: impl std::fmt::Display) -> Self {
+        match code {
+            ErrorCode::TOPIC_AUTHORIZATION_FAILED
+            | ErrorCode::GROUP_AUTHORIZATION_FAILED
+            | ErrorCode::CLUSTER_AUTHORIZATION_FAILED
+            | ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED => {
+                Self::forbidden(format!("The cluster's ACLs do not allow you this ({detail})."))
+            }
+            ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+            | ErrorCode::GROUP_ID_NOT_FOUND
+            | ErrorCode::TRANSACTIONAL_ID_NOT_FOUND => {
+                Self::missing(format!("The cluster does not know this name ({detail})."))
+            }
+            ErrorCode::NON_EMPTY_GROUP | ErrorCode::UNKNOWN_MEMBER_ID => {
+                Self::invalid(format!("The group has members. Stop its consumers first ({detail})."))
+            }
+            _ if code.is_retriable() => Self::unavailable(detail),
+            _ => Self::invalid(detail),
+        }
+    }
+}
+
+/// Returns the outcome of a call about one item.
+pub(crate) fn only<K, T>(outcomes: Outcomes<K, T>) -> Result<T> {
+    let first = outcomes.into_iter().next();
+    Ok(first.ok_or_else(|| Problem::unavailable("The cluster's answer is empty."))?.1?)
+}
+
+impl From<Refusal> for Problem {
+    fn from(refusal: Refusal) -> Self {
+        Self::refused(refusal.code, refusal)
+    }
+}
+
+impl From<RequestError> for Problem {
+    fn from(error: RequestError) -> Self {
+        match error {
+            RequestError::Refused { code, .. } => Self::refused(code, error),
+            RequestError::Encode { .. } | RequestError::Unsupported { .. } => Self::invalid(error),
+            _ => Self::unavailable(format!(
+                "The console cannot reach the cluster: {error}. Check that the brokers run, and that the \
+                 console has their security.protocol."
+            )),
+        }
+    }
+}
+
+impl From<AdminError> for Problem {
+    fn from(error: AdminError) -> Self {
+        match error {
+            AdminError::Request(error) => error.into(),
+            AdminError::Refused { ref refusal, .. } => Self::refused(refusal.code, &error),
+        }
+    }
+}
+
+impl From<ConsumeError> for Problem {
+    fn from(error: ConsumeError) -> Self {
+        match error {
+            ConsumeError::Partition { code, .. } => Self::refused(code, error),
+            _ => Self::unavailable(error),
+        }
+    }
+}
+
+impl From<DeliveryError> for Problem {
+    fn from(error: DeliveryError) -> Self {
+        match error {
+            DeliveryError::Refused { code, .. } => Self::refused(code, error),
+            DeliveryError::NoProducerId { reason } if reason.contains("AUTHORIZATION_FAILED") => {
+                Self::forbidden("You need WRITE on the topic for this.")
+            }
+            _ => Self::unavailable(format!("{error}. Look for the record before you send it again.")),
+        }
+    }
+}
+
+impl From<SendError> for Problem {
+    fn from(error: SendError) -> Self {
+        Self::invalid(error)
+    }
+}
+
+impl From<ConfigError> for Problem {
+    fn from(error: ConfigError) -> Self {
+        Self::invalid(error)
+    }
+}
+
+impl From<RecordError> for Problem {
+    fn from(error: RecordError) -> Self {
+        Self::new(StatusCode::BAD_GATEWAY, format!("A record is damaged: {error}"))
+    }
+}
+
+impl From<klamm_registry::Error> for Problem {
+    fn from(error: klamm_registry::Error) -> Self {
+        match error {
+            klamm_registry::Error::Unreachable(_) => Self::unavailable(error),
+            _ => Self::invalid(format!("The registered schema cannot encode this: {error}")),
+        }
+    }
+}

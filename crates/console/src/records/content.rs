@@ -1,0 +1,128 @@
+//! Keys and values as people read them: decoded by their schema, as text, or as bytes.
+
+use std::collections::HashMap;
+
+use klamm_registry::{Client, Deserializer, Error, Payload};
+use maud::{Markup, html};
+
+use crate::limits::{CALL_TIMEOUT, DECODED_BYTES_MAX, PREVIEW_BYTES, UNKNOWN_SCHEMAS_MAX};
+use crate::view::text::{cut, hex};
+
+pub(crate) enum Content<'r> {
+    Null,
+    Text(&'r str),
+    /// JSON that was decoded with a registered schema.
+    Decoded(String),
+    /// Bytes, and the reason if they seem to name a schema and could not be decoded.
+    Bytes(&'r [u8], Option<String>),
+}
+
+pub(crate) struct Decoder {
+    /// The error says why no registry is asked.
+    registry: Result<Deserializer, String>,
+    unknown_schemas: HashMap<Vec<u8>, String>,
+}
+
+impl<'r> Content<'r> {
+    /// Binary numbers are often valid UTF-8, but hold zero bytes, which text rarely does.
+    pub(crate) fn plain(bytes: Option<&'r [u8]>) -> Self {
+        let Some(bytes) = bytes else { return Self::Null };
+        str::from_utf8(bytes)
+            .ok()
+            .filter(|_| !bytes.contains(&0))
+            .map_or(Self::Bytes(bytes, None), Self::Text)
+    }
+
+    /// Returns the bytes that a search looks through.
+    pub(super) fn searched(&self) -> &[u8] {
+        match self {
+            Self::Null => &[],
+            Self::Text(text) => text.as_bytes(),
+            Self::Decoded(json) => json.as_bytes(),
+            Self::Bytes(bytes, _) => bytes,
+        }
+    }
+
+    /// Returns whether a visitor means this key. Binary keys are typed in hex or as their integer.
+    pub(super) fn is(&self, typed: &str) -> bool {
+        match self {
+            Self::Decoded(json) => json == typed || json.trim_matches('"') == typed,
+            Self::Bytes(bytes, _) => {
+                self.integer().is_some_and(|number| typed.parse() == Ok(number))
+                    || bytes.len() <= typed.len() && hex(bytes).eq_ignore_ascii_case(typed)
+            }
+            _ => self.searched() == typed.as_bytes(),
+        }
+    }
+
+    /// Returns the number that Kafka's integer or long serializer would have written as these bytes.
+    pub(crate) fn integer(&self) -> Option<i64> {
+        let Self::Bytes(bytes, _) = *self else { return None };
+        let short = bytes.try_into().map(|bytes| i32::from_be_bytes(bytes).into());
+        bytes.try_into().map(i64::from_be_bytes).or(short).ok()
+    }
+
+    pub(crate) fn preview(&self) -> Markup {
+        html! {
+            @match self {
+                Self::Null => span.muted { "null" },
+                Self::Text("") => span.muted { "empty" },
+                Self::Text(text) => (cut(text, PREVIEW_BYTES)),
+                Self::Decoded(json) => (cut(json, PREVIEW_BYTES)),
+                Self::Bytes(bytes, _) => {
+                    @if let Some(number) = self.integer() { (number) " " }
+                    span.muted { (cut(&hex(&bytes[..bytes.len().min(PREVIEW_BYTES / 2)]), PREVIEW_BYTES)) }
+                }
+            }
+        }
+    }
+}
+
+impl Decoder {
+    pub(crate) fn new(registry: Option<Client>) -> Self {
+        let absent = "the console knows no schema registry (--registry, klamm.console.registry.url)";
+        Self {
+            registry: registry.map(Deserializer::new).ok_or(absent.to_owned()),
+            unknown_schemas: HashMap::new(),
+        }
+    }
+
+    pub(crate) async fn decode<'r>(&mut self, payload: Option<Payload<'r>>) -> Content<'r> {
+        let Some(payload) = payload else { return Content::Null };
+        let id = match payload.header.unwrap_or(payload.bytes) {
+            // No schema has the id 0, and most 64-bit counters begin like this.
+            [0, 0, 0, 0, 0, ..] => None,
+            prefix @ [0, ..] => prefix.get(..5),
+            prefix @ [1, ..] => prefix.get(..17),
+            _ => None,
+        };
+        let Some(id) = id else { return Content::plain(Some(payload.bytes)) };
+        match self.with_schema(id, payload).await {
+            Ok(json) => Content::Decoded(json),
+            Err(reason) => Content::Bytes(payload.bytes, Some(reason)),
+        }
+    }
+
+    async fn with_schema(&mut self, id: &[u8], payload: Payload<'_>) -> Result<String, String> {
+        if let Some(reason) = self.unknown_schemas.get(id) {
+            return Err(reason.clone());
+        }
+        if payload.bytes.len() > DECODED_BYTES_MAX {
+            return Err("it is too large; use klamm consume --schema".to_owned());
+        }
+        let registry = self.registry.as_mut().map_err(|reason| reason.clone())?;
+        let decoded = tokio::time::timeout(CALL_TIMEOUT / 2, registry.to_json(payload)).await;
+        let error = match decoded.unwrap_or_else(|late| Err(Error::Unreachable(late.to_string()))) {
+            Ok(json) => return Ok(json.to_string()),
+            Err(error) => error,
+        };
+        match error {
+            Error::Value(..) | Error::NoSchemaId => {}
+            Error::Refused { .. } | Error::Schema(_) if self.unknown_schemas.len() < UNKNOWN_SCHEMAS_MAX => {
+                self.unknown_schemas.insert(id.to_vec(), error.to_string());
+            }
+            _ => self.registry = Err(error.to_string()),
+        }
+        Err(error.to_string())
+    }
+}

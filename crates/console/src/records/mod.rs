@@ -1,0 +1,57 @@
+//! Reading records: a search page by page, a live tail, and one record. No consumer joins a group.
+
+mod content;
+mod query;
+mod search;
+mod tail;
+
+use klamm_client::{
+    AutoOffsetReset, Consumer, ConsumerConfig, Event, IsolationLevel, Records, StartAt, TopicPartition,
+};
+
+pub(crate) use self::content::{Content, Decoder};
+pub(crate) use self::query::{Row, partitions};
+pub(crate) use self::search::{Found, search};
+pub(crate) use self::tail::{News, Tail};
+use crate::http::Visit;
+use crate::limits::FETCH_BYTES_MAX;
+use crate::problem::{Problem, Result};
+
+/// The fetch wait of a consumer that reads only existing records. A seek waits for the fetch in flight.
+const SHORT_WAIT_MS: i32 = 5;
+
+/// Returns a batch whose first record has this offset.
+pub(crate) async fn read_at(visit: &Visit, topic: &str, partition: &str, offset: &str) -> Result<Records> {
+    let missing = || {
+        let causes = "Retention or compaction may have removed it.";
+        Problem::missing(format!("Partition {partition} has no record at offset {offset}. {causes}"))
+    };
+    let (Ok(index), Ok(offset @ 0..)) = (partition.parse::<i32>(), offset.parse::<i64>()) else {
+        return Err(missing());
+    };
+    if visit.cluster.topic(topic).await?.partitions.get(index as usize).ok_or_else(missing)?.leader.is_none()
+    {
+        return Err(Problem::unavailable(format!("Partition {index} has no leader.")));
+    }
+    let _turn = visit.console.searches.acquire().await;
+    let mut consumer = consumer(visit, IsolationLevel::ReadUncommitted, SHORT_WAIT_MS)?;
+    consumer.assign([(TopicPartition::new(topic, index), StartAt::Offset(offset))])?;
+    let Event::Records(records) = consumer.next().await? else { return Err(missing()) };
+    let first = records.iter().next().transpose()?.map(|record| record.offset);
+    if first == Some(offset) { Ok(records) } else { Err(missing()) }
+}
+
+fn consumer(visit: &Visit, isolation_level: IsolationLevel, fetch_max_wait_ms: i32) -> Result<Consumer> {
+    Ok(Consumer::new(ConsumerConfig {
+        client: visit.cluster.client.clone(),
+        isolation_level,
+        fetch_max_wait_ms,
+        fetch_max_bytes: FETCH_BYTES_MAX,
+        max_partition_fetch_bytes: FETCH_BYTES_MAX / 32,
+        auto_offset_reset: AutoOffsetReset::Earliest,
+        allow_auto_create_topics: false,
+        enable_auto_commit: false,
+        enable_partition_eof: true,
+        ..ConsumerConfig::default()
+    })?)
+}

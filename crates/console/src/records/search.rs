@@ -1,0 +1,232 @@
+//! One page of a topic's records, newest or oldest first.
+//!
+//! Kafka reads only forwards, so each partition is read in windows that grow away from the start, and the
+//! matches are merged by timestamp. A page ends when it is full or its time is up. Its cursor holds each
+//! partition's position, so following the pages shows every match exactly once.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
+
+use klamm_client::{Consumer, Event, OffsetSpec, Records, StartAt, Topic, TopicPartition};
+
+use super::query::{Query, Row, read_cursor, write_cursor};
+use super::{SHORT_WAIT_MS, consumer};
+use crate::cluster::require_offsets;
+use crate::http::Visit;
+use crate::limits::{PAGE_ROWS, SEARCH_TIME};
+use crate::problem::Result;
+use crate::view::time;
+
+/// The first window is small, since records may be huge and partitions many.
+const WINDOW_FIRST: i64 = 4;
+const WINDOW_GROWTH: i64 = 4;
+/// Windows stop growing after a round of so many bytes, since an unfinished window is read again.
+const ROUND_BYTES: usize = 4 << 20;
+
+#[derive(Default)]
+pub(crate) struct Found {
+    pub(crate) rows: Vec<Row>,
+    pub(crate) records_read: usize,
+    /// The start of the next page; empty after the last one.
+    pub(crate) cursor: String,
+    /// The partitions' ends, where a live tail takes over.
+    pub(crate) ends: String,
+    pub(crate) warnings: Vec<String>,
+}
+
+struct Search {
+    query: Query,
+    consumer: Consumer,
+    lanes: BTreeMap<TopicPartition, Lane>,
+    is_backward: bool,
+    found: Found,
+}
+
+/// One partition's part in a search.
+struct Lane {
+    unread: Range<i64>,
+    /// Matches that are not on the page yet, the next one first.
+    matches: VecDeque<Row>,
+    window_size: i64,
+}
+
+/// Offsets that are being read. The range shrinks so that it holds at most a page of matches.
+struct Window {
+    range: Range<i64>,
+    matches: VecDeque<Row>,
+}
+
+pub(crate) async fn search(visit: &Visit, topic: &Topic) -> Result<Found> {
+    let _turn = visit.console.searches.acquire().await;
+    let query = Query::new(visit, topic)?;
+    let mut search = Search {
+        consumer: consumer(visit, query.isolation, SHORT_WAIT_MS)?,
+        query,
+        lanes: BTreeMap::new(),
+        is_backward: !matches!(visit.fields.get("from"), "oldest" | "offset" | "time"),
+        found: Found::default(),
+    };
+    search.position(visit, &topic.name).await?;
+    tokio::time::timeout(SEARCH_TIME, search.fill_page()).await.unwrap_or(Ok(()))?;
+    Ok(search.finish())
+}
+
+impl Search {
+    async fn position(&mut self, visit: &Visit, topic: &str) -> Result<()> {
+        let (fields, partitions, isolation) = (&visit.fields, &self.query.partitions, self.query.isolation);
+        let list = |spec| require_offsets(&visit.cluster.admin, partitions, spec, isolation);
+        let (starts, ends) = (list(OffsetSpec::Earliest).await?, list(OffsetSpec::Latest).await?);
+        let positions = match fields.get("from") {
+            _ if fields.has("cursor") => read_cursor(topic, fields.get("cursor"))?,
+            "time" => list(OffsetSpec::Timestamp(time::parse(fields.get("at"))?)).await?,
+            "offset" => {
+                let offset = fields.number("at")?.unwrap_or(0);
+                partitions.iter().map(|partition| (partition.clone(), offset)).collect()
+            }
+            "oldest" => starts.clone(),
+            _ => ends.clone(),
+        };
+        for (partition, position) in positions {
+            let Some((&start, &end)) = starts.get(&partition).zip(ends.get(&partition)) else { continue };
+            let unread = if self.is_backward { start..position.min(end) } else { position.max(start)..end };
+            self.lanes
+                .insert(partition, Lane { unread, matches: VecDeque::new(), window_size: WINDOW_FIRST });
+        }
+        self.found.ends = write_cursor(ends.iter().map(|(partition, end)| (partition, *end)));
+        Ok(())
+    }
+
+    /// Cancel safe: a lane changes only when its window is complete.
+    async fn fill_page(&mut self) -> Result<()> {
+        while self.found.rows.len() < PAGE_ROWS {
+            if self.lanes.values().any(|lane| lane.lacks(1)) {
+                self.read_round().await?;
+            } else if !self.take_next() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Moves the next match onto the page. Returns whether there was one.
+    fn take_next(&mut self) -> bool {
+        let ready = self.lanes.values_mut().filter(|lane| !lane.matches.is_empty());
+        let time = |lane: &&mut Lane| lane.matches[0].timestamp_ms;
+        let Some(lane) = (if self.is_backward { ready.max_by_key(time) } else { ready.min_by_key(time) })
+        else {
+            return false;
+        };
+        self.found.rows.extend(lane.matches.pop_front());
+        true
+    }
+
+    async fn read_round(&mut self) -> Result<()> {
+        // With a filter the time may run out in other partitions, so each one collects a whole page.
+        let wanted = if self.query.is_filtered() { PAGE_ROWS } else { 1 };
+        let mut windows: BTreeMap<_, _> = (self.lanes.iter().filter(|(_, lane)| lane.lacks(wanted)))
+            .map(|(partition, lane)| (partition.clone(), lane.window(self.is_backward)))
+            .collect();
+        self.consumer
+            .assign(windows.iter().map(|(name, it)| (name.clone(), StartAt::Offset(it.range.start))))?;
+        self.consumer.resume(&self.consumer.assignment())?;
+        let (mut bytes, share) = (BTreeMap::<_, usize>::new(), ROUND_BYTES / windows.len().min(16));
+        while !windows.is_empty() {
+            let partition = match self.consumer.next().await? {
+                Event::Records(records) => {
+                    let Some(window) = windows.get_mut(records.partition()) else { continue };
+                    *bytes.entry(records.partition().partition).or_default() +=
+                        self.scan(&records, window).await?;
+                    if records.next_offset() < window.range.end {
+                        continue;
+                    }
+                    records.partition().clone()
+                }
+                Event::EndOfPartition { partition, .. } => partition,
+                _ => continue,
+            };
+            if let Some((window, lane)) = windows.remove(&partition).zip(self.lanes.get_mut(&partition)) {
+                lane.absorb(window, self.is_backward);
+                if bytes.get(&partition.partition).is_none_or(|bytes| *bytes < share) {
+                    lane.window_size = lane.window_size.saturating_mul(WINDOW_GROWTH);
+                }
+            }
+            // The seek frees the batches that were fetched ahead.
+            self.consumer.seek(&partition, StartAt::Offset(0))?;
+            self.consumer.pause(&[partition])?;
+        }
+        Ok(())
+    }
+
+    /// Collects a batch's matches. Returns the bytes that it looked at.
+    async fn scan(&mut self, records: &Records, window: &mut Window) -> Result<usize> {
+        let mut bytes = 0;
+        for record in records {
+            let record = record?;
+            if !window.range.contains(&record.offset) {
+                continue;
+            }
+            self.found.records_read += 1;
+            bytes += size_of_val(&record) + record.value.map_or(0, <[u8]>::len);
+            if let Some(row) = self.query.row(records.partition().partition, &record).await {
+                window.add(row, self.is_backward);
+            }
+        }
+        Ok(bytes)
+    }
+
+    fn finish(mut self) -> Found {
+        while self.found.rows.len() < PAGE_ROWS && self.take_next() {}
+        let open =
+            self.lanes.iter().filter_map(|(name, lane)| Some((name, lane.position(self.is_backward)?)));
+        self.query.warnings.extend(self.query.decoding_failure);
+        Found { cursor: write_cursor(open), warnings: self.query.warnings, ..self.found }
+    }
+}
+
+impl Lane {
+    fn lacks(&self, matches: usize) -> bool {
+        self.matches.len() < matches && !self.unread.is_empty()
+    }
+
+    fn window(&self, is_backward: bool) -> Window {
+        let Range { start, end } = self.unread;
+        let size = self.window_size.min(end - start);
+        Window {
+            range: if is_backward { end - size..end } else { start..start + size },
+            matches: VecDeque::new(),
+        }
+    }
+
+    fn absorb(&mut self, window: Window, is_backward: bool) {
+        if is_backward {
+            self.unread.end = window.range.start;
+            self.matches.extend(window.matches.into_iter().rev());
+        } else {
+            self.unread.start = window.range.end;
+            self.matches.extend(window.matches);
+        }
+    }
+
+    /// Returns where the next page begins; `None` if the partition has no more to show.
+    fn position(&self, is_backward: bool) -> Option<i64> {
+        match self.matches.front() {
+            Some(row) => Some(row.offset + i64::from(is_backward)),
+            None if self.unread.is_empty() => None,
+            None => Some(if is_backward { self.unread.end } else { self.unread.start }),
+        }
+    }
+}
+
+impl Window {
+    fn add(&mut self, row: Row, is_backward: bool) {
+        if self.matches.len() < PAGE_ROWS {
+            self.matches.push_back(row);
+        } else if is_backward {
+            self.matches.pop_front();
+            self.matches.push_back(row);
+            self.range.start = self.matches[0].offset;
+        } else {
+            self.range.end = row.offset;
+        }
+    }
+}

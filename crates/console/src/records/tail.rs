@@ -1,0 +1,87 @@
+//! The live tail. If a topic is faster than a person can read, the tail jumps to its end and says so.
+
+use std::collections::VecDeque;
+
+use klamm_client::{Consumer, Event, OffsetSpec, StartAt};
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::{Instant, sleep_until, timeout_at};
+
+use super::consumer;
+use super::query::{Query, Row, read_cursor, write_cursor};
+use crate::cluster::{Offsets, require_offsets};
+use crate::http::Visit;
+use crate::limits::{PAGE_ROWS, TAIL_BYTES_MAX, TAIL_INTERVAL, TAILS_MAX};
+use crate::problem::{Problem, Result};
+
+pub(crate) struct Tail {
+    query: Query,
+    consumer: Consumer,
+    positions: Offsets,
+    _place: OwnedSemaphorePermit,
+}
+
+#[derive(Default)]
+pub(crate) struct News {
+    /// The newest first.
+    pub(crate) rows: VecDeque<Row>,
+    /// Whether records after these were skipped.
+    pub(crate) has_gap: bool,
+}
+
+impl Tail {
+    /// Begins at `resumed`, or else at the address's cursor. Partitions that neither names begin at their end.
+    pub(crate) async fn open(visit: &Visit, topic: &str, resumed: &str) -> Result<Self> {
+        let full = |_| Problem::unavailable(format!("The console runs {TAILS_MAX} live tails already."));
+        let _place = visit.console.tails.clone().try_acquire_owned().map_err(full)?;
+        let query = Query::new(visit, &*visit.cluster.topic(topic).await?)?;
+        let consumer = consumer(visit, query.isolation, TAIL_INTERVAL.as_millis() as i32)?;
+        let mut tail = Self { query, consumer, positions: Offsets::new(), _place };
+        tail.seek(read_cursor(topic, if resumed.is_empty() { visit.fields.get("cursor") } else { resumed })?)
+            .await?;
+        Ok(tail)
+    }
+
+    pub(crate) fn cursor(&self) -> String {
+        write_cursor(self.positions.iter().map(|(partition, offset)| (partition, *offset)))
+    }
+
+    /// Returns the matches of the next interval, which may be none.
+    pub(crate) async fn next(&mut self) -> Result<News> {
+        let deadline = Instant::now() + TAIL_INTERVAL;
+        let (mut news, mut bytes) = (News::default(), 0);
+        while !news.has_gap && Instant::now() < deadline {
+            let Ok(event) = timeout_at(deadline, self.consumer.next()).await else { break };
+            let Event::Records(records) = event? else { continue };
+            for record in &records {
+                let Some(row) = self.query.row(records.partition().partition, &record?).await else {
+                    continue;
+                };
+                if news.rows.len() == PAGE_ROWS {
+                    news.has_gap = true;
+                    break;
+                }
+                news.rows.push_front(row);
+            }
+            news.has_gap |= bytes > TAIL_BYTES_MAX;
+            bytes += records.size();
+            self.positions.insert(records.partition().clone(), records.next_offset());
+        }
+        sleep_until(deadline).await;
+        if news.has_gap {
+            self.seek(Offsets::new()).await?;
+        }
+        Ok(news)
+    }
+
+    async fn seek(&mut self, wanted: Offsets) -> Result<()> {
+        let (admin, query) = (self.consumer.admin(), &self.query);
+        self.positions =
+            require_offsets(&admin, &query.partitions, OffsetSpec::Latest, query.isolation).await?;
+        for (partition, end) in &mut self.positions {
+            *end = wanted.get(partition).map_or(*end, |offset| (*offset).min(*end));
+        }
+        Ok(self
+            .consumer
+            .assign(self.positions.iter().map(|(name, at)| (name.clone(), StartAt::Offset(*at))))?)
+    }
+}

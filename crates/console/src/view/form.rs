@@ -1,0 +1,81 @@
+//! Labelled form fields. Each shows the value that the request had for it.
+
+use maud::{Markup, html};
+
+use crate::http::Fields;
+
+pub(crate) fn input(fields: &Fields, name: &str, label: &str, hint: &str) -> Markup {
+    html! {
+        label {
+            (label) input name=(name) value=(fields.get(name)) placeholder=(hint) autocomplete="off"
+                autocapitalize="none" spellcheck="false";
+        }
+    }
+}
+
+/// Browsers drop the first line break of a text area, so one is added.
+pub(crate) fn area(fields: &Fields, name: &str, label: &str, hint: &str, rows: u8) -> Markup {
+    html! {
+        label {
+            (label) textarea name=(name) rows=(rows) placeholder=(hint) spellcheck="false" {
+                "\n" (fields.get(name))
+            }
+        }
+    }
+}
+
+/// The options are values with their labels.
+pub(crate) fn select<'o>(
+    fields: &Fields,
+    name: &str,
+    label: &str,
+    options: impl IntoIterator<Item = (&'o str, &'o str)>,
+) -> Markup {
+    html! {
+        label { (label) select name=(name) {
+            @for (value, text) in options {
+                option value=(value) selected[value == fields.get(name)] { (text) }
+            }
+        } }
+    }
+}
+
+pub(crate) fn checkbox(fields: &Fields, name: &str, label: &str) -> Markup {
+    html! { label.check { input type="checkbox" name=(name) checked[fields.has(name)]; (label) } }
+}
+
+pub(crate) fn hidden(name: &str, value: &str) -> Markup {
+    html! { input type="hidden" name=(name) value=(value); }
+}
+
+/// The filter above a list, with further fields.
+pub(crate) fn filter(fields: &Fields, hint: &str, more: Markup) -> Markup {
+    html! { form.row role="search" { (input(fields, "q", "Filter", hint)) (more) button { "Apply" } } }
+}
+
+/// A button that asks before it posts `fields`. Popovers need no script; `id` must be unique on the page.
+pub(crate) fn confirm(id: &str, label: &str, question: &str, fields: Markup) -> Markup {
+    html! {
+        button.danger.changes type="button" popovertarget=(id) { (label) "…" }
+        div.card.padded id=(id) popover role="dialog" aria-label=(label) {
+            form.stack method="post" {
+                p { (question) }
+                (fields)
+                div.actions {
+                    button type="button" popovertarget=(id) popovertargetaction="hide" { "Cancel" }
+                    button.primary.danger { (label) }
+                }
+            }
+        }
+    }
+}
+
+/// A hidden field for texts that must come back exactly. Browsers rewrite line breaks in plain fields.
+pub(crate) fn exact(name: &str, texts: &[(&str, &str)]) -> Markup {
+    hidden(name, &form_urlencoded::Serializer::new(String::new()).extend_pairs(texts).finish())
+}
+
+/// Returns the texts of an [`exact`] field.
+pub(crate) fn read_exact(fields: &Fields, name: &str) -> Option<Fields> {
+    fields.has(name).then(|| Fields::parse(fields.get(name), b""))
+}

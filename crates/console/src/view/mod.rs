@@ -1,0 +1,101 @@
+//! The parts that pages are built from.
+
+pub(crate) mod assets;
+pub(crate) mod chart;
+pub(crate) mod diagram;
+pub(crate) mod form;
+pub(crate) mod json;
+pub(crate) mod layout;
+pub(crate) mod table;
+pub(crate) mod text;
+pub(crate) mod time;
+
+use maud::{Markup, Render, html};
+
+use crate::http::path;
+use crate::problem::Problem;
+
+#[derive(Default)]
+pub(crate) struct Page {
+    pub(crate) title: String,
+    /// Buttons beside the title.
+    pub(crate) actions: Markup,
+    /// Facts and tabs below the title.
+    pub(crate) head: Markup,
+    pub(crate) problem: Option<Problem>,
+    pub(crate) body: Markup,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Tone {
+    Plain,
+    Good,
+    Warning,
+    Bad,
+}
+
+impl Page {
+    pub(crate) fn new(title: &str, body: Markup) -> Self {
+        Self { title: text::name(title), body, ..Self::default() }
+    }
+
+    pub(crate) fn of_problem(problem: Problem) -> Self {
+        let body = html! { @if problem.status.is_server_error() { p { a.button href="" { "Try again" } } } };
+        Self { title: problem.title().to_owned(), problem: Some(problem), body, ..Self::default() }
+    }
+
+    pub(crate) fn actions(self, actions: Markup) -> Self {
+        Self { actions, ..self }
+    }
+}
+
+impl Render for Tone {
+    fn render_to(&self, class: &mut String) {
+        class.push_str(["plain", "good", "warning", "bad"][*self as usize]);
+    }
+}
+
+/// Marks a part of a page that the script replaces after each sample. It must hold no form.
+pub(crate) fn live(id: &str, content: Markup) -> Markup {
+    html! { div.stack id=(id) data-live { (content) } }
+}
+
+pub(crate) fn section(title: &str, content: Markup) -> Markup {
+    html! { section { h2 { (title) } (content) } }
+}
+
+pub(crate) fn alert(problem: &Problem) -> Markup {
+    html! { p.notice.bad role="alert" { (problem.text) } }
+}
+
+pub(crate) fn empty(title: &str, advice: impl Render) -> Markup {
+    html! { div.card.empty { strong { (title) } p { (advice) } } }
+}
+
+pub(crate) fn facts(facts: &[(&str, &dyn Render)]) -> Markup {
+    html! { dl.card.facts { @for (name, value) in facts { div { dt { (name) } dd { (value) } } } } }
+}
+
+/// Links to the page of a topic, group or other named thing.
+pub(crate) fn link(section: &str, name: &str) -> Markup {
+    html! { a href=(path(&[section, name])) { (text::name(name)) } }
+}
+
+pub(crate) fn broker_link(id: i32) -> Markup {
+    html! { a href={ "/brokers/" (id) } { "Broker " (id) } }
+}
+
+pub(crate) fn badge(tone: Tone, text: &str) -> Markup {
+    html! { span.badge.(tone) { (text) } }
+}
+
+/// Shows the state of a group, a transaction or a connector.
+pub(crate) fn state(state: &str) -> Markup {
+    let tone = match state {
+        "Stable" | "RUNNING" | "CompleteCommit" => Tone::Good,
+        "Empty" | "PAUSED" | "STOPPED" | "CompleteAbort" => Tone::Plain,
+        "FAILED" | "Dead" => Tone::Bad,
+        _ => Tone::Warning,
+    };
+    badge(tone, state)
+}

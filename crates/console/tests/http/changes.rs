@@ -1,0 +1,85 @@
+//! Topics, groups and the cluster's health.
+
+use klamm_client::{GroupOffset, TopicPartition};
+use klamm_embedded::Cluster;
+
+use crate::{Site, Visitor, open_config};
+
+#[tokio::test]
+async fn a_topic_is_created_changed_and_deleted() {
+    let Site { visitor, broker: _broker, .. } = Site::new().await;
+    visitor.post("/new-topic", &[("name", "t")]).await.is(400).has("TOPIC_ALREADY_EXISTS").has("value=\"t\"");
+    visitor.post("/new-topic", &[("name", "u"), ("settings", "\r\nretention.ms = 3d\r\n")]).await.is(303);
+    let (settings, name) = ("/topics/u/settings", ("name", "retention.ms"));
+    visitor.get(settings).await.has("259200000");
+    visitor.post(settings, &[name, ("value", "soon")]).await.is(400).has("INVALID_CONFIG");
+    visitor.post(settings, &[name, ("unset", "on")]).await.is(303);
+    visitor.get(settings).await.lacks("259200000");
+
+    visitor.post("/topics/u/partitions", &[("total", "52")]).await.is(303);
+    visitor.get("/topics/u/partitions?page=99").await.has("51–52 of 52").lacks("Partition 49");
+    visitor.get("/topics/u/delete?name=u").await.is(200);
+    visitor.post("/topics/u/delete", &[("name", "t")]).await.is(400);
+    visitor.post("/topics/u/delete", &[("name", "u")]).await.is(303);
+    visitor.get("/topics").await.has("/topics/t").lacks("/topics/u");
+}
+
+#[tokio::test]
+async fn a_reset_commits_the_previewed_offsets() {
+    let site = Site::new().await;
+    site.fill(20).await;
+    let (visitor, first) = (&site.visitor, TopicPartition::new("t", 0));
+    site.admin().alter_group_offsets("..", &[(first.clone(), GroupOffset::new(5))].into()).await.unwrap();
+    visitor.get("/groups/~..").await.has("<dt>Lag</dt><dd>13<");
+    visitor.watch("/topics/t/readers", "/groups/~..").await.has(">13<");
+    let cases = [
+        ("earliest", "t-0:0 t-1:0 t-2:0"),
+        ("latest&partitions=0,1", "t-0:18 t-1:2"),
+        ("offset&at=7", "t-0:7 t-1:2 t-2:0"),
+        ("time&at=12", "t-0:10 t-1:2 t-2:0"),
+        ("shift&at=-2", "t-0:3"),
+    ];
+    for (target, plan) in cases {
+        visitor.get(&format!("/groups/~../reset?to={target}")).await.has(&format!("value=\"{plan}\""));
+    }
+    visitor.post("/groups/~../reset", &[("plan", "t-0:3")]).await.is(303);
+    assert_eq!(site.admin().list_group_offsets("..", None).await.unwrap()[&first].offset, 3);
+    visitor.post("/groups/~..", &[]).await.is(303);
+    visitor.get("/groups/~..").await.is(404);
+}
+
+#[tokio::test]
+async fn a_lost_broker_is_named_and_the_rest_stays_readable() {
+    let mut cluster = Cluster::start();
+    let visitor = Visitor::of(open_config(cluster.bootstrap_servers()));
+    for replicas in ["1", "3"] {
+        visitor
+            .post("/new-topic", &[("name", replicas), ("partitions", "3"), ("replicas", replicas)])
+            .await
+            .is(303);
+    }
+    visitor.get("/").await.has("Healthy");
+    cluster.stop_node(3).unwrap();
+    let overview = visitor.watch("/", "1 broker down").await;
+    overview.has("1 partition without a leader").has("3 partitions under-replicated");
+    visitor.get("/topics/1").await.is(200).has("without a leader are left out: 1");
+    visitor.get("/topics/1/partitions").await.is(200).has("Offline");
+}
+
+#[tokio::test]
+async fn absent_things_are_explained() {
+    let mut cluster = Cluster::start_with(1, &[]).unwrap();
+    let visitor = Visitor::of(open_config(cluster.bootstrap_servers()));
+    for section in ["", "topics", "groups", "transactions", "streams", "connectors", "acls", "users"] {
+        visitor.get(&format!("/{section}")).await.is(200).has("card empty");
+    }
+    for section in ["topics", "groups", "transactions", "streams", "connectors", "brokers", "other"] {
+        visitor.get(&format!("/{section}/absent")).await.is(404);
+    }
+    cluster.stop_node(1).unwrap();
+    Visitor::of(open_config(cluster.bootstrap_servers()))
+        .get("/")
+        .await
+        .is(503)
+        .has("cannot reach the cluster");
+}

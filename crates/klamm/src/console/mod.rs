@@ -1,0 +1,129 @@
+//! `klamm console`, and the console inside `klamm start` and `klamm cluster dev`.
+
+mod of_node;
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use klamm_client::SecuritySettings;
+use klamm_config::properties;
+use klamm_console::{Access, Config, PASSWORD_MECHANISMS, Server};
+
+pub(crate) use self::of_node::{LISTENER, OfNode, Running};
+use crate::connection::Connection;
+use crate::failure::{Context, Failure, note};
+use crate::signals::asked_to_stop;
+
+pub(crate) const DEFAULT_ADDRESS: &str = "127.0.0.1:8080";
+
+const EXAMPLES: &str = "\
+Examples:
+  # on http://127.0.0.1:8080, for the broker on 127.0.0.1:9092
+  klamm console
+  klamm console --registry http://127.0.0.1:8081 --connect http://127.0.0.1:8083
+  # every visitor logs in as a Kafka user
+  klamm console -b kafka-1:9093 --property security.protocol=SASL_SSL
+  # inside the broker instead
+  klamm start --set klamm.console.listener=127.0.0.1:8080";
+
+/// Run the web console beside any Kafka cluster
+#[derive(Args, Debug)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Console {
+    /// The address to serve on
+    #[arg(short, long, value_name = "HOST:PORT", default_value = DEFAULT_ADDRESS)]
+    listen: String,
+
+    /// Serve HTTPS with the ssl.keystore.* settings of this properties file
+    #[arg(long, value_name = "FILE")]
+    tls: Option<PathBuf>,
+
+    /// A name under which browsers may open the console, beside localhost and IP addresses
+    #[arg(long, value_name = "NAME")]
+    host: Vec<String>,
+
+    /// The schema registry that decodes Avro, Protobuf and JSON Schema
+    #[arg(long, value_name = "URL", env = "KLAMM_REGISTRY", hide_env_values = true)]
+    registry: Option<String>,
+
+    /// A Connect worker, with user:password@ if it asks for them
+    #[arg(long, value_name = "URL", env = "KLAMM_CONNECT_URL", hide_env_values = true)]
+    connect: Option<String>,
+
+    /// Refuse every change
+    #[arg(long)]
+    read_only: bool,
+
+    /// Ask for no login: every visitor acts with the credentials of --command-config
+    #[arg(long)]
+    no_login: bool,
+
+    #[command(flatten)]
+    connection: Connection,
+}
+
+impl Console {
+    pub(crate) async fn run(&self) -> Result<(), Failure> {
+        let client = self.connection.consumer_config(&[])?.client;
+        let access = if self.no_login { Access::Shared } else { access(&client.security)? };
+        let mut config = Config::new(&self.listen, client, access);
+        config.tls = self.tls.as_deref().map(read_tls).transpose()?;
+        config.hosts = self.host.clone();
+        config.is_read_only = self.read_only;
+        config.registry_url = self.registry.clone().filter(|url| !url.is_empty());
+        config.connect_url = self.connect.clone().filter(|url| !url.is_empty());
+        let server = Server::bind(config).map_err(|error| Failure::new(error.to_string()))?;
+        tokio::select! {
+            biased;
+            _ = asked_to_stop() => Ok(()),
+            failure = serve(server) => failure,
+        }
+    }
+}
+
+async fn serve(server: Server) -> Result<(), Failure> {
+    note(&format!("the console is at {}", server.url()));
+    match server.serve().await.context(|| "the console cannot serve".to_owned())? {}
+}
+
+/// Credentials in the client's settings are never lent to visitors without `--no-login`.
+fn access(security: &SecuritySettings) -> Result<Access, Failure> {
+    let has_certificate =
+        security.get("ssl.keystore.location").or(security.get("ssl.keystore.key")).is_some();
+    let named = security.get("sasl.mechanism").or(security.get("sasl.mechanisms"));
+    let mechanisms = match security.get("security.protocol").unwrap_or_default() {
+        "SASL_SSL" | "SASL_PLAINTEXT" => named.map_or(PASSWORD_MECHANISMS.to_vec(), password_mechanisms),
+        "SSL" if has_certificate => Vec::new(),
+        _ => return Ok(Access::Shared),
+    };
+    if mechanisms.is_empty() {
+        let remedy = "add --no-login to let every visitor act with these credentials";
+        return Err(Failure::usage(format!("the console's login needs PLAIN or SCRAM; {remedy}")));
+    }
+    Ok(Access::Login(mechanisms))
+}
+
+fn password_mechanisms(list: &str) -> Vec<&'static str> {
+    let known = |name: &str| PASSWORD_MECHANISMS.into_iter().find(|it| it.eq_ignore_ascii_case(name.trim()));
+    list.split(',').filter_map(known).collect()
+}
+
+fn read_tls(path: &Path) -> Result<SecuritySettings, Failure> {
+    let reading = || format!("cannot read {}", path.display());
+    let properties = properties::parse(&std::fs::read(path).context(reading)?).context(reading)?;
+    Ok(properties.into_iter().map(|property| (property.key, property.value)).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn credentials_are_not_shared_unasked() {
+        let of = |protocol, more| access(&[("security.protocol", protocol), more].into_iter().collect()).ok();
+        assert_eq!(of("SSL", ("ssl.truststore.location", "ca.pem")), Some(Access::Shared));
+        assert_eq!(of("SSL", ("ssl.keystore.location", "admin.pem")), None);
+        assert_eq!(of("SASL_SSL", ("sasl.mechanism", "OAUTHBEARER")), None);
+        assert_eq!(of("SASL_SSL", ("sasl.mechanism", "plain")), Some(Access::Login(vec!["PLAIN"])));
+    }
+}
