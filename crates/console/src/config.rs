@@ -22,7 +22,7 @@ pub struct Config {
     /// Whether every change is refused.
     pub is_read_only: bool,
     /// The schema registry that decodes records.
-    pub registry_url: Option<String>,
+    pub registry: Option<klamm_registry::Client>,
     /// A worker of the Connect cluster.
     pub connect_url: Option<String>,
 }
@@ -46,7 +46,7 @@ impl Config {
             client,
             access,
             is_read_only: false,
-            registry_url: None,
+            registry: None,
             connect_url: None,
         }
     }

@@ -183,6 +183,15 @@ pub(crate) struct RegistryAddress {
 }
 
 impl RegistryAddress {
+    /// Returns a client only if a URL or a file is given.
+    pub(crate) fn named(
+        registry: Option<String>,
+        registry_config: Option<PathBuf>,
+    ) -> Result<Option<Client>, Failure> {
+        let is_named = registry.is_some() || registry_config.is_some();
+        is_named.then(|| Self { registry, registry_config }.client()).transpose()
+    }
+
     pub(crate) fn client(&self) -> Result<Client, Failure> {
         const URL: &str = "schema.registry.url";
         let url = self.registry.as_deref();

@@ -46,9 +46,9 @@ pub enum ServerError {
     /// The key store of HTTPS cannot be used.
     #[error("the console cannot serve HTTPS: {0}")]
     Tls(#[from] klamm_net::SettingError),
-    /// The URL of the registry or of Connect is malformed.
-    #[error("the console needs the address of {0} as http://host:port or https://host:port")]
-    Url(&'static str),
+    /// The URL of Connect is malformed.
+    #[error("the console needs the address of a Connect worker as http://host:port")]
+    ConnectUrl,
     /// A login was asked for, but the cluster would not check it.
     #[error(
         "the console's login needs the security.protocol SASL_SSL or SASL_PLAINTEXT, with PLAIN or SCRAM"
@@ -58,7 +58,6 @@ pub enum ServerError {
 
 pub(crate) struct Console {
     pub(crate) config: Config,
-    pub(crate) registry: Option<klamm_registry::Client>,
     pub(crate) connect: Option<Connect>,
     pub(crate) searches: Semaphore,
     pub(crate) tails: Arc<Semaphore>,
@@ -79,13 +78,11 @@ impl Server {
     /// Checks the settings and opens the port. The cluster need not run yet.
     pub fn bind(config: Config) -> Result<Self, ServerError> {
         let tls = config.tls.as_ref().map(klamm_net::tls::TlsAcceptor::new).transpose()?;
-        let registry = config.registry_url.as_deref().map(klamm_registry::Client::new).transpose();
-        let connect = |url| Connect::new(url).ok_or(ServerError::Url("a Connect worker"));
+        let connect = |url| Connect::new(url).ok_or(ServerError::ConnectUrl);
         let failed = |error| ServerError::Listen(config.listener.clone(), error);
         let socket = std::net::TcpListener::bind(&config.listener).map_err(failed)?;
         let address = socket.set_nonblocking(true).and(socket.local_addr()).map_err(failed)?;
         let console = Console {
-            registry: registry.map_err(|_| ServerError::Url("the schema registry"))?,
             connect: config.connect_url.as_deref().map(connect).transpose()?,
             searches: Semaphore::new(SEARCHES_MAX),
             tails: Arc::new(Semaphore::new(TAILS_MAX)),

@@ -17,8 +17,11 @@ const FORMATS: [(&str, &str); 4] =
 
 pub(super) fn form(visit: &Visit, topic: &str) -> Markup {
     let fields = &visit.fields;
-    let formats =
-        || FORMATS.into_iter().filter(|(format, _)| *format != "schema" || visit.console.registry.is_some());
+    let formats = || {
+        FORMATS
+            .into_iter()
+            .filter(|(format, _)| *format != "schema" || visit.console.config.registry.is_some())
+    };
     html! {
         form.card.padded.stack.narrow method="post" {
             h2 { "Produce a record" }
@@ -73,7 +76,7 @@ pub(super) async fn send(visit: &Visit, topic: &str) -> Result<String> {
 async fn encode(visit: &Visit, topic: &str, part: &str) -> Result<Option<Vec<u8>>> {
     // Browsers send every line break as CRLF.
     let text = visit.fields.get(part).replace("\r\n", "\n");
-    match (visit.fields.get(&format!("{part}-format")), &visit.console.registry) {
+    match (visit.fields.get(&format!("{part}-format")), &visit.console.config.registry) {
         ("", _) => Ok(Some(text.into_bytes())),
         ("null", _) => Ok(None),
         ("hex", _) => from_hex(&text)

@@ -21,7 +21,7 @@ const DUMPED_BYTES_MAX: usize = SHOWN_BYTES_MAX / 8;
 pub(super) async fn show(visit: &Visit, topic: &str, partition: &str, offset: &str) -> Result<Page> {
     let batch = read_at(visit, topic, partition, offset).await?;
     let record = first(&batch);
-    let mut decoder = Decoder::new(visit.console.registry.clone());
+    let mut decoder = Decoder::new(visit.console.config.registry.clone());
     let key = decoder.decode(Payload::key_of(&record)).await;
     let value = decoder.decode(Payload::value_of(&record)).await;
     let body = html! {

@@ -48,8 +48,8 @@ impl Diagram {
         let corners = self.corners();
         let width = corners.iter().map(|(x, _)| x + WIDTH).max().unwrap_or(0);
         let height = corners.iter().map(|(_, y)| y + HEIGHT).max().unwrap_or(0);
-        html! {
-            div.card.padded.scrolls { svg.diagram width=(width) height=(height) role="group" aria-label="Topology" {
+        let drawing = html! {
+            svg.diagram width=(width) height=(height) role="group" aria-label="Topology" {
                 @for (from, to) in &self.edges { path d=(arrow(corners[*from], corners[*to])) {} }
                 @for (node, (x, y)) in self.nodes.iter().zip(&corners) {
                     a.(node.class) href=[&node.href] {
@@ -59,8 +59,9 @@ impl Diagram {
                         text.detail x=(x + WIDTH / 2) y=(y + 40) { (node.detail) }
                     }
                 }
-            } }
-        }
+            }
+        };
+        html! { div.card.padded.scrolls { (drawing) } }
     }
 
     /// Returns each node's top left corner. A layer is centred, and ordered by its nodes' predecessors.

@@ -107,9 +107,8 @@ async fn registered_schemas_encode_and_decode() {
     config.set("kafkastore.bootstrap.servers", site.broker.bootstrap_servers()).unwrap();
     let registry = klamm_registry::Server::start(config).await.unwrap();
     let mut config = open_config(site.broker.bootstrap_servers());
-    let client =
-        klamm_registry::Client::new(config.registry_url.insert(format!("http://{}", registry.address())))
-            .unwrap();
+    let client = klamm_registry::Client::new(&format!("http://{}", registry.address())).unwrap();
+    config.registry = Some(client.clone());
     let message = "syntax = \"proto3\"; message Order { int32 amount = 1; }";
     client.register("t-key", &Schema::new(SchemaType::Avro, "\"string\"")).await.unwrap();
     client.register("t-value", &Schema::new(SchemaType::Protobuf, message)).await.unwrap();

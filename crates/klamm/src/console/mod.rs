@@ -12,6 +12,7 @@ use klamm_console::{Access, Config, PASSWORD_MECHANISMS, Server};
 pub(crate) use self::of_node::{LISTENER, OfNode, Running};
 use crate::connection::Connection;
 use crate::failure::{Context, Failure, note};
+use crate::registry::RegistryAddress;
 use crate::signals::asked_to_stop;
 
 pub(crate) const DEFAULT_ADDRESS: &str = "127.0.0.1:8080";
@@ -46,6 +47,10 @@ pub(crate) struct Console {
     #[arg(long, value_name = "URL", env = "KLAMM_REGISTRY", hide_env_values = true)]
     registry: Option<String>,
 
+    /// A file with schema.registry.url, basic.auth.user.info and schema.registry.ssl.*
+    #[arg(long, value_name = "FILE")]
+    registry_config: Option<PathBuf>,
+
     /// A Connect worker, with user:password@ if it asks for them
     #[arg(long, value_name = "URL", env = "KLAMM_CONNECT_URL", hide_env_values = true)]
     connect: Option<String>,
@@ -70,7 +75,8 @@ impl Console {
         config.tls = self.tls.as_deref().map(read_tls).transpose()?;
         config.hosts = self.host.clone();
         config.is_read_only = self.read_only;
-        config.registry_url = self.registry.clone().filter(|url| !url.is_empty());
+        let registry = self.registry.clone().filter(|url| !url.is_empty());
+        config.registry = RegistryAddress::named(registry, self.registry_config.clone())?;
         config.connect_url = self.connect.clone().filter(|url| !url.is_empty());
         let server = Server::bind(config).map_err(|error| Failure::new(error.to_string()))?;
         tokio::select! {

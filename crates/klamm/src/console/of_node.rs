@@ -13,7 +13,7 @@ use klamm_console::{Access, Config, Server, ServerError};
 use tokio::sync::oneshot;
 
 use super::{password_mechanisms, serve};
-use crate::failure::{Failure, note};
+use crate::failure::{Context, Failure, note};
 
 pub(crate) const LISTENER: &str = "klamm.console.listener";
 const BROKER_LISTENER: &str = "klamm.console.broker.listener.name";
@@ -52,8 +52,9 @@ impl OfNode {
         config.is_read_only = own("read.only").is_some_and(|it| it.eq_ignore_ascii_case("true"));
         config.connect_url = own("connect.url").map(str::to_owned);
         let inside = text(layers, "klamm.registry.listener")
-            .map(|it| format!("http://{}", it.trim_start_matches("http://")));
-        config.registry_url = own("registry.url").map(str::to_owned).or(inside);
+            .map(|it| if it.contains("://") { it.to_owned() } else { format!("http://{it}") });
+        let registry = own("registry.url").or(inside.as_deref()).map(klamm_registry::Client::new);
+        config.registry = registry.transpose().context(|| "klamm.console.registry.url".to_owned())?;
         Ok(Self { config, listener: listener.clone() })
     }
 
