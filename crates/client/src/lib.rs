@@ -73,6 +73,7 @@ mod config;
 mod connection;
 mod consumer;
 mod error;
+mod in_flight;
 mod producer;
 mod topic_partition;
 

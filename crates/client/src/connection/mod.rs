@@ -32,7 +32,7 @@ use crate::config::ClientConfig;
 use crate::error::{BrokerName, ConnectError, RequestError};
 
 /// Requests that may wait for the task to take them.
-const QUEUE_MAX: usize = 64;
+pub(crate) const QUEUE_MAX: usize = 64;
 
 /// A handle; clones share the connection, which ends with the last of them.
 #[derive(Debug, Clone)]

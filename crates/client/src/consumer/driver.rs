@@ -22,6 +22,7 @@ use crate::admin::{ListedOffset, Outcomes};
 use crate::clock::now_ms;
 use crate::cluster::{Metadata, Topics};
 use crate::connection::Response;
+use crate::in_flight::InFlight;
 use crate::{Admin, AdminError, RequestError, TopicPartition};
 
 /// What a background step has come to.
@@ -67,6 +68,7 @@ impl Node {
 struct Driver {
     shared: Arc<Shared>,
     events: JoinSet<Event>,
+    requests: InFlight<Event>,
     nodes: BTreeMap<i32, Node>,
     /// Of the topics that were fetched from.
     topic_ids: BTreeMap<Arc<str>, Uuid>,
@@ -84,6 +86,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
     let mut driver = Driver {
         shared,
         events: JoinSet::new(),
+        requests: InFlight::new(),
         nodes: BTreeMap::new(),
         topic_ids: BTreeMap::new(),
         generation: 0,
@@ -97,6 +100,8 @@ pub(super) async fn run(shared: Arc<Shared>) {
         let wake_at = driver.act(now);
         driver.wait(wake_at, now).await;
     }
+    // Nothing polls the fetches from here on, and one that is dialling holds locks that leaving may need.
+    drop(driver.requests);
     if let Some(group) = &driver.group {
         group.leave(&driver.shared).await;
     }
@@ -134,6 +139,7 @@ impl Driver {
                     self.handle(event);
                 }
             }
+            ended = self.requests.ended() => ended.into_iter().for_each(|event| self.handle(event)),
             () = shared.wake.notified() => {}
             () = tokio::time::sleep(Duration::from_millis(pause_ms)) => {}
         }
@@ -233,7 +239,7 @@ impl Driver {
         let session = entry.session.request(wanted);
         let buffer = entry.take_unused_buffer();
         let shared = Arc::clone(&self.shared);
-        self.events.spawn(async move {
+        self.requests.push(node, async move {
             let result = match shared.cluster.broker_for_fetches(node).await {
                 Ok(connection) => fetch::fetch(&connection, &shared.config, session, buffer).await,
                 Err(error) => Err(error.into()),

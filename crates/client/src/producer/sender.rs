@@ -22,8 +22,9 @@ use super::transactions::{TransactionError, Transactions};
 use crate::clock::now_ms;
 use crate::cluster::{Cluster, Metadata, Topics, asks_for_refresh};
 use crate::config::Acks;
-use crate::connection::{Buffers, Connection, Pending};
+use crate::connection::{Buffers, Connection, Pending, QUEUE_MAX};
 use crate::error::{ConnectError, RequestError};
+use crate::in_flight::InFlight;
 
 /// Since version 13 a produce request names topics by their id.
 const FIRST_VERSION_WITH_IDS: i16 = 13;
@@ -64,6 +65,7 @@ struct Sender {
     shared: Arc<Shared>,
     nodes: BTreeMap<i32, Node>,
     events: JoinSet<Event>,
+    requests: InFlight<Event>,
     wants_refresh: bool,
     is_refreshing: bool,
     refresh_not_before_ms: i64,
@@ -76,6 +78,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
         shared,
         nodes: BTreeMap::new(),
         events: JoinSet::new(),
+        requests: InFlight::new(),
         wants_refresh: false,
         is_refreshing: false,
         refresh_not_before_ms: 0,
@@ -97,7 +100,8 @@ impl Sender {
 
     fn drain(&mut self, now: i64) -> (Drained, BTreeSet<i32>) {
         let metadata = self.shared.cluster.metadata();
-        let in_flight_max = self.shared.config.max_in_flight;
+        // This task polls the requests' timeouts, so it must not block on a queue that they have filled.
+        let in_flight_max = self.shared.config.max_in_flight.min(QUEUE_MAX);
         let unready = RefCell::new(BTreeSet::new());
         let can_take = |node: i32| {
             let state = self.nodes.get(&node);
@@ -154,6 +158,7 @@ impl Sender {
                     self.handle(event);
                 }
             }
+            ended = self.requests.ended() => ended.into_iter().for_each(|event| self.handle(event)),
             () = shared.wake.notified() => {}
             () = tokio::time::sleep(Duration::from_millis(pause_ms)) => {}
         }
@@ -208,7 +213,7 @@ impl Sender {
         };
         self.nodes.entry(id).or_default().in_flight += 1;
         let expects_answers = self.shared.config.acks != Acks::None;
-        self.events.spawn(async move {
+        self.requests.push(id, async move {
             let answers = match queued {
                 Ok(pending) => answers(pending, expects_answers, &metadata).await,
                 Err(error) => Err(error),
