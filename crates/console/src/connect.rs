@@ -114,10 +114,10 @@ impl Settings {
 }
 
 fn looks_secret(name: &str, value: &str) -> bool {
-    let name = name.to_lowercase();
+    let (name, value) = (name.to_lowercase(), value.to_lowercase());
     SECRET_WORDS.iter().any(|word| name.contains(word))
         || name.ends_with("key")
-        || value.to_lowercase().contains("password=")
+        || ["password=", "pwd=", "key=", "secret=", "token="].iter().any(|part| value.contains(part))
         || (value.contains("://") || value.starts_with("jdbc:")) && value.contains(['@', '?', ';'])
 }
 
@@ -139,6 +139,7 @@ mod tests {
     fn secrets_are_found_by_type_name_and_value() {
         let config = json!({
             "pin": "4711", "db.Password": "tiger", "api.key": "k-1", "url": "postgres://scott:tiger@db/shop",
+            "azure": "AccountName=a;AccountKey=b", "odbc": "Server=h;Pwd=x",
             "dsn": "host=db password=x", "key.converter": "Json", "site": "https://example.org/a",
         });
         let settings = Settings::new(&config, &json!([{"name": "pin", "type": "PASSWORD"}]));

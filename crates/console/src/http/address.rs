@@ -26,7 +26,7 @@ pub(super) fn segments(path: &str) -> Vec<String> {
 }
 
 /// The fields of a query and a form. A missing field reads as an empty one.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Fields {
     query: Vec<(String, String)>,
     form: Vec<(String, String)>,
@@ -36,6 +36,10 @@ impl Fields {
     pub(crate) fn parse(query: &str, form: &[u8]) -> Self {
         let parse = |bytes| form_urlencoded::parse(bytes).into_owned().take(FORM_FIELDS_MAX).collect();
         Self { query: parse(query.as_bytes()), form: parse(form) }
+    }
+
+    pub(super) fn forget_query(&mut self) {
+        self.query.clear();
     }
 
     pub(crate) fn get(&self, name: &str) -> &str {

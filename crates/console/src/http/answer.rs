@@ -71,9 +71,12 @@ async fn read_fields(request: &Parts, body: Body, bytes_max: usize) -> Result<Fi
 
 /// A form posts to the address of its page. After a refusal that page comes back with the visitor's input.
 async fn change(visit: &Visit, user: Option<&str>) -> Response {
+    // Anybody can send a visitor a link, so the query must have no say in a change.
+    let mut posted = visit.clone();
+    posted.fields.forget_query();
     let outcome = match visit.console.config.is_read_only {
         true => Err(Problem::forbidden("This console is read-only.")),
-        false => pages::change(visit).await,
+        false => pages::change(&posted).await,
     };
     match outcome {
         Ok(next) => {

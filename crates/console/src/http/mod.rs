@@ -65,12 +65,13 @@ pub(crate) struct Console {
 }
 
 /// A request that has passed the guards and the login.
+#[derive(Clone)]
 pub(crate) struct Visit {
     pub(crate) console: Arc<Console>,
     pub(crate) cluster: Arc<View>,
     /// The decoded segments of the path.
     pub(crate) path: Vec<String>,
-    /// The query, followed by the posted form.
+    /// The posted form, and behind it the query.
     pub(crate) fields: Fields,
 }
 
@@ -132,6 +133,9 @@ async fn serve_connection(
     console: Arc<Console>,
 ) -> io::Result<()> {
     stream.set_nodelay(true)?;
+    // A browser that stops reading would otherwise keep its connection and its live tail for ever.
+    #[cfg(target_os = "linux")]
+    rustix::net::sockopt::set_tcp_user_timeout(&stream, STEP_TIMEOUT.as_millis() as u32)?;
     let stream: Box<dyn AsyncStream> = match tls {
         Some(tls) => Box::new(tokio::time::timeout(STEP_TIMEOUT, tls.accept(stream)).await??),
         None => Box::new(stream),

@@ -1,7 +1,7 @@
 //! Connectors with their tasks and errors.
 //!
 //! Connect knows neither Kafka's users nor their ACLs. So the console itself requires DESCRIBE on the cluster
-//! for looking, and ALTER for changes.
+//! for the list, DESCRIBE_CONFIGS for a connector's settings and errors, and ALTER for changes.
 
 use klamm_client::AclOperation;
 use maud::{Markup, html};
@@ -48,7 +48,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
 }
 
 pub(super) async fn show(visit: &Visit, name: &str) -> Result<Page> {
-    let connect = worker(visit, AclOperation::Describe).await?;
+    let connect = worker(visit, AclOperation::DescribeConfigs).await?;
     let status = connect.call(Method::GET, &["connectors", name, "status"], None).await?;
     let settings = connect.settings(name).await?;
     let nothing = empty("No tasks", "The connector is stopped, or has not asked for any.");

@@ -5,7 +5,7 @@ use maud::html;
 
 use super::{browser, done};
 use crate::http::Visit;
-use crate::problem::Result;
+use crate::problem::{Problem, Result};
 use crate::view::table::Column::{Long, Number, Short};
 use crate::view::table::{Paged, cells};
 use crate::view::text::{self, known};
@@ -58,16 +58,21 @@ pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
         ("Epoch", &transaction.producer_epoch),
         ("Coordinator", &broker_link(transaction.coordinator)),
     ]);
+    let began = form::hidden("began", &transaction.start_ms.unwrap_or(-1).to_string());
     let question =
         "This fences the producer, which then has to be restarted, and aborts its open transaction.";
     let actions =
-        html! { @if transaction.state == OPEN { (form::confirm("abort", "Abort", question, html! {})) } };
+        html! { @if transaction.state == OPEN { (form::confirm("abort", "Abort", question, began)) } };
     Ok(Page::new(id, live("transaction", html! { (facts) (section("Partitions", table)) })).actions(actions))
 }
 
 pub(super) async fn abort(visit: &Visit, id: &str) -> Result<String> {
-    // Fencing would create an unknown id.
-    visit.cluster.admin.describe_transaction(id).await?;
+    let current = visit.cluster.admin.describe_transaction(id).await?;
+    if current.state != OPEN || current.start_ms != visit.fields.number("began")? {
+        return Err(Problem::invalid(
+            "That transaction has ended meanwhile, so the producer was not fenced.",
+        ));
+    }
     visit.cluster.admin.fence_producer(id).await?;
     Ok(done(&["transactions", id], "aborted"))
 }

@@ -116,9 +116,9 @@ async fn a_user_has_only_its_own_rights_and_samples() {
         .post("/users", &[("user", "reader"), ("password", PASSWORD), ("mechanism", "SCRAM-SHA-256")])
         .await
         .is(303);
-    let grant = "/acls?permission=ALLOW&principal=reader&type=TOPIC&pattern=LITERAL&resource=news";
+    let grant = "permission=ALLOW&principal=reader&type=TOPIC&pattern=LITERAL&resource=news";
     for operation in ["READ", "DESCRIBE"] {
-        admin.post(grant, &[("operation", operation)]).await.is(303);
+        Page::of(admin.form("/acls", &[]).body(format!("{grant}&operation={operation}"))).await.is(303);
     }
     admin.watch("/", "Consumer lag over time").await.has("salaries").lacks("<dt>On disk</dt><dd>–");
 
@@ -136,13 +136,8 @@ async fn a_user_has_only_its_own_rights_and_samples() {
     {
         reader.get(address).await.is(403);
     }
-    for address in [
-        "/topics/news/produce",
-        "/topics/news/delete?name=news",
-        "/new-topic?name=x",
-        "/connectors/c?do=restart",
-    ] {
-        reader.post(address, &[]).await.is(403);
+    for address in ["/topics/news/produce", "/topics/news/delete", "/new-topic", "/connectors/c"] {
+        reader.post(address, &[("name", "news"), ("do", "restart")]).await.is(403);
     }
     let read = admin.get("/acls").await.find(r#"name="remove" value="(.*?)""#).remove(0);
     admin.post("/acls", &[("remove", &read)]).await.is(303);

@@ -12,9 +12,12 @@ async fn a_topic_is_created_changed_and_deleted() {
     visitor.post("/new-topic", &[("name", "u"), ("settings", "\r\nretention.ms = 3d\r\n")]).await.is(303);
     let (settings, name) = ("/topics/u/settings", ("name", "retention.ms"));
     visitor.get(settings).await.has("259200000");
+    // A link to the page cannot turn the change into another one.
+    visitor.post(&format!("{settings}?unset=on"), &[name, ("value", "2d")]).await.is(303);
+    visitor.get(settings).await.has("172800000");
     visitor.post(settings, &[name, ("value", "soon")]).await.is(400).has("INVALID_CONFIG");
     visitor.post(settings, &[name, ("unset", "on")]).await.is(303);
-    visitor.get(settings).await.lacks("259200000");
+    visitor.get(settings).await.lacks("172800000");
 
     visitor.post("/topics/u/partitions", &[("total", "52")]).await.is(303);
     visitor.get("/topics/u/partitions?page=99").await.has("51–52 of 52").lacks("Partition 49");

@@ -54,10 +54,12 @@ async fn an_open_transaction_is_shown_and_aborted() {
     producer.init_transactions().await.unwrap();
     producer.begin_transaction().unwrap();
     producer.send(ProducerRecord::new("t").partition(0).value("Value-2;")).await.unwrap().await.unwrap();
-    site.visitor.get("/transactions/a%2Fb").await.has("Ongoing").has("from=offset&amp;at=1");
+    let page = site.visitor.get("/transactions/a%2Fb").await.has("Ongoing").has("from=offset&amp;at=1");
     assert_eq!(numbers(&site, "committed=on").await, [1, 0]);
 
-    site.visitor.post("/transactions/a%2Fb", &[]).await.is(303);
+    site.visitor.post("/transactions/a%2Fb", &[("began", "1")]).await.is(400).has("Ongoing");
+    let began = page.find(r#"name="began" value="(.*?)""#).remove(0);
+    site.visitor.post("/transactions/a%2Fb", &[("began", &began)]).await.is(303);
     assert!(producer.commit_transaction().await.is_err());
     assert_eq!(numbers(&site, "committed=on").await, [1, 0]);
     assert_eq!(numbers(&site, "").await, [2, 1, 0]);
