@@ -94,6 +94,9 @@ async fn with_a_manual_store_only_stored_offsets_are_committed() {
     let first = member(&broker).with_manual_offset_store();
     let records: Vec<_> = first.stream().take(6).map(Result::unwrap).collect().await;
     assert!(first.store_offset(&records[1]) && first.store_offset(&records[0]));
+    first.seek(records[0].topic_partition(), StartAt::Offset(4)).unwrap();
+    assert_eq!(next_offset(&first).await, 4);
+    assert!(first.commit_record(&records[3]).await.is_err(), "it is from before the seek");
     first.close().await.unwrap();
     let second = member(&broker);
     assert_eq!(next_offset(&second).await, 2);

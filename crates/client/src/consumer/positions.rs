@@ -132,6 +132,8 @@ struct State {
     position: i64,
     /// What the application had been given before it last asked for more.
     processed: i64,
+    /// Only a stored offset raises `processed`; a new start can only lower it.
+    is_store_manual: bool,
     committed: i64,
     fetch_offset: i64,
     leader_epoch: i32,
@@ -145,14 +147,15 @@ struct State {
 const UNKNOWN: i64 = -1;
 
 impl State {
-    fn new(start: StartAt, version: u64) -> Self {
+    fn new(start: StartAt, version: u64, stored: Option<i64>) -> Self {
         let mut state = Self {
             step: Step::NeedsCommitted,
             version,
             is_asking: false,
             retry_at_ms: 0,
             position: UNKNOWN,
-            processed: UNKNOWN,
+            processed: stored.unwrap_or(UNKNOWN),
+            is_store_manual: stored.is_some(),
             committed: UNKNOWN,
             fetch_offset: UNKNOWN,
             leader_epoch: -1,
@@ -175,7 +178,9 @@ impl State {
     fn start_from(&mut self, offset: i64, epoch: i32) {
         self.step = Step::Ready;
         (self.leader_epoch, self.fetched_epoch) = (epoch, epoch);
-        (self.position, self.processed, self.fetch_offset) = (offset, offset, offset);
+        (self.position, self.fetch_offset) = (offset, offset);
+        let has_stored = self.is_store_manual && self.processed != UNKNOWN;
+        self.processed = if has_stored { self.processed.min(offset) } else { offset };
     }
 
     fn is_free(&self, now_ms: i64) -> bool {
@@ -227,7 +232,8 @@ impl Positions {
     /// Adds a partition, or moves one that is there.
     pub(super) fn start(&mut self, partition: TopicPartition, start: StartAt) {
         self.next_version += 1;
-        let mut state = State::new(start, self.next_version);
+        let processed = self.states.get(&partition).map_or(UNKNOWN, |before| before.processed);
+        let mut state = State::new(start, self.next_version, self.is_store_manual.then_some(processed));
         if let Some(before) = self.states.get(&partition) {
             state.is_paused = before.is_paused;
             state.committed = before.committed;

@@ -60,12 +60,13 @@ impl Consumer {
     }
 
     /// Marks a record and all earlier ones of its partition as processed, for the next commit. Returns false
-    /// if the partition is no longer assigned; its new owner then gets the record again.
+    /// and stores nothing if the record is from before a seek or a revocation of its partition.
     pub fn store_offset(&self, record: &ConsumerRecord) -> bool {
-        self.shared.state.lock().positions.store(record.topic_partition(), record.offset() + 1)
+        self.shared.state.lock().positions.store(record)
     }
 
-    /// Commits a record and all earlier ones of its partition. Fails if the partition is no longer assigned.
+    /// Commits a record and all earlier ones of its partition. Fails if the record is from before a seek or
+    /// a revocation of its partition.
     pub async fn commit_record(&self, record: &ConsumerRecord) -> Result<(), CommitError> {
         let partition = record.topic_partition().clone();
         if !self.store_offset(record) {

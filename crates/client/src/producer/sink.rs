@@ -16,6 +16,9 @@ const UNCHECKED_MAX: usize = 1 << 18;
 /// A [`Sink`] of [`OwnedRecord`]s. Flushing waits until the brokers have acknowledged every record.
 ///
 /// An error concerns one record, which may be an earlier one than the last. The sink stays usable.
+///
+/// The sink takes more records before earlier ones are acknowledged. If they come from a consumer, commit or
+/// store their offsets only after a flush; `forward` with automatic commits loses records in a crash.
 #[must_use = "a sink sends nothing until it is given records"]
 pub struct ProducerSink {
     producer: Producer,

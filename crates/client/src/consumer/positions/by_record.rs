@@ -4,8 +4,8 @@
 //! it like any other prefetched records.
 
 use super::{Content, Fetched, Positions};
+use crate::ConsumerRecord;
 use crate::consumer::records::Unread;
-use crate::{ConsumerRecord, TopicPartition};
 
 impl Positions {
     /// Takes back the unread records of the batch that `next` has just delivered.
@@ -27,7 +27,7 @@ impl Positions {
             return None;
         };
         let state = self.states.get_mut(partition).filter(|state| !state.is_paused)?;
-        let record = unread.take()?;
+        let record = unread.take(state.version)?;
         state.position = unread.offset().unwrap_or(unread.batch().next_offset());
         self.unprocessed.push(partition.clone());
         if unread.offset().is_none() {
@@ -36,13 +36,10 @@ impl Positions {
         Some(record)
     }
 
-    /// Marks everything before `offset` as processed. False if the partition is not assigned.
-    pub(crate) fn store(&mut self, partition: &TopicPartition, offset: i64) -> bool {
-        let Some(state) = self.states.get_mut(partition) else { return false };
-        // An offset beyond the position was delivered before a seek or a rebalance, and will be again.
-        if offset <= state.position {
-            state.processed = state.processed.max(offset);
-        }
-        true
+    /// Marks a record as processed. False if it is from before a seek, a rebalance or a truncation.
+    pub(crate) fn store(&mut self, record: &ConsumerRecord) -> bool {
+        let state = self.states.get_mut(record.topic_partition());
+        let state = state.filter(|state| state.version == record.version && record.offset() < state.position);
+        state.map(|state| state.processed = state.processed.max(record.offset() + 1)).is_some()
     }
 }

@@ -17,6 +17,8 @@ use crate::TopicPartition;
 pub struct ConsumerRecord {
     batch: Arc<Records>,
     span: Span,
+    /// Of the partition's position, which gets a new one with every seek and assignment.
+    pub(crate) version: u64,
 }
 
 /// A checked record's offset, and its place in the batch's body.
@@ -114,8 +116,8 @@ impl Unread {
         Ok(Self { batch: Arc::new(batch), spans: spans.into_iter() })
     }
 
-    pub(crate) fn take(&mut self) -> Option<ConsumerRecord> {
-        Some(ConsumerRecord { span: self.spans.next()?, batch: Arc::clone(&self.batch) })
+    pub(crate) fn take(&mut self, version: u64) -> Option<ConsumerRecord> {
+        Some(ConsumerRecord { span: self.spans.next()?, batch: Arc::clone(&self.batch), version })
     }
 
     /// Returns the offset of the next record; `None` if all are taken.
