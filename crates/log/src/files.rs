@@ -293,11 +293,17 @@ impl SegmentFile {
 
     /// Makes the content durable, if the file exists and was changed.
     pub(crate) fn sync(self: &Arc<Self>) -> Result<(), StorageError> {
+        self.is_flushed_often.store(true, Ordering::Relaxed);
+        self.home.volume.cover(self.home.disk(), &self.closed_unsynced)?;
+        self.sync_alone()
+    }
+
+    /// The same without waiting for the volume. A write that was lost while the file was closed is reported
+    /// by the next [`sync`](Self::sync), so this must not raise the recovery point.
+    pub(crate) fn sync_alone(self: &Arc<Self>) -> Result<(), StorageError> {
         if let Some(error) = self.lost.get() {
             return Err(StorageError::clone(error));
         }
-        self.is_flushed_often.store(true, Ordering::Relaxed);
-        self.home.volume.cover(self.home.disk(), &self.closed_unsynced)?;
         if !self.is_unsynced.swap(false, Ordering::AcqRel) {
             return Ok(());
         }
@@ -319,7 +325,7 @@ impl SegmentFile {
         let is_written = self.is_written.load(Ordering::Acquire);
         if is_written && self.relies_on_volume() {
             self.home.volume.issue(&self.closed_unsynced);
-        } else if is_written && let Err(error) = self.sync() {
+        } else if is_written && let Err(error) = self.sync_alone() {
             tracing::error!(%error, "cannot sync a log file before closing it; its last records may be lost");
         }
         self.is_flushed_often.fetch_and(!is_written, Ordering::Relaxed);

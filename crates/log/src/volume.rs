@@ -75,6 +75,7 @@ impl Volume {
         if self.covers(ticket) {
             return Ok(());
         }
+        self.unsynced_topic_ids.store(0, SeqCst);
         let mut lost = self.lost.lock();
         if let Some(error) = &*lost {
             return Err(error.clone());
@@ -82,7 +83,6 @@ impl Volume {
         if self.covers(ticket) {
             return Ok(());
         }
-        self.unsynced_topic_ids.store(0, SeqCst);
         let number = self.syncs_begun.fetch_add(1, SeqCst) + 1;
         let synced = disk.sync_volume(&self.path).map_err(|e| StorageError::new(SYNC, &self.path, e));
         match &synced {

@@ -187,6 +187,28 @@ fn a_failed_sync_of_the_volume_fails_every_log_that_relied_on_it() {
 }
 
 #[test]
+fn logs_that_closed_are_synced_even_if_another_cannot_close() {
+    let disk = SimulatedDisk::seeded(1);
+    let dirs = fill(formatted(&disk, &["/a"]));
+    (10..20).for_each(|number| append(&dirs.get(&partition(number)).unwrap(), "value"));
+    disk.inject(Fault::once(Operation::Write, ".snapshot", ErrorKind::StorageFull));
+    dirs.close(1, 1).unwrap_err();
+    let (dirs, _) = restart(&disk);
+    assert!((10..20).all(|number| log(&dirs, number).log_end_offset() == 1));
+}
+
+#[test]
+fn recovery_frees_no_blocks_of_logs_that_were_idle_since_a_clean_stop() {
+    let disk = stopped(1);
+    let expected = seen(&restart(&disk).0);
+    for operation in [Operation::Truncate, Operation::Name] {
+        disk.inject(Fault::always(operation, "topic-1/", ErrorKind::Other));
+    }
+    let (dirs, summarized) = restart(&disk);
+    assert_eq!((&seen(&dirs)[..2], summarized), (&expected[..2], 0));
+}
+
+#[test]
 fn checkpoints_are_written_only_when_they_have_to_change() {
     let disk = SimulatedDisk::seeded(1);
     let dirs = fill(formatted(&disk, &["/a"]));

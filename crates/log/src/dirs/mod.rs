@@ -441,9 +441,9 @@ impl LogDirs {
 
     /// Syncs the folders of new partitions together if they are many, so that their first appends do not
     /// wait for the device one by one. For a periodic task.
+    /// After an error the directory stays online, and each first append syncs its own folder.
     pub fn sync_new_folders(&self) -> Result<(), StorageError> {
-        self.online()
-            .try_for_each(|directory| self.on(directory, self.volume(directory).sync_topic_ids(&*self.disk)))
+        self.online().try_for_each(|directory| self.volume(directory).sync_topic_ids(&*self.disk))
     }
 
     fn volume(&self, directory: &LogDirectory) -> Arc<Volume> {

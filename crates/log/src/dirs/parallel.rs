@@ -12,9 +12,11 @@ pub(super) fn in_parallel<T: Sync, R: Send>(
         return items.iter().map(map).collect();
     }
     let mut results: Vec<Option<R>> = items.iter().map(|_| None).collect();
-    let queue = Mutex::new(items.iter().zip(&mut results));
-    let next = || queue.lock().next();
-    let work = || std::iter::from_fn(next).for_each(|(item, result)| *result = Some(map(item)));
+    // Small pieces even out logs of different sizes; single items would have threads wait for the queue.
+    let piece = items.len() / (threads * 256) + 1;
+    let queue = Mutex::new(items.chunks(piece).zip(results.chunks_mut(piece)));
+    let next = || queue.lock().next().map(|(items, results)| items.iter().zip(results));
+    let work = || std::iter::from_fn(next).flatten().for_each(|(item, result)| *result = Some(map(item)));
     std::thread::scope(|scope| (0..threads).for_each(|_| drop(scope.spawn(work))));
     results.into_iter().flatten().collect()
 }

@@ -109,10 +109,10 @@ impl LogDirs {
         // Closing raises the recovery points before the volume is synced: no checkpoint may record them yet.
         let checkpoints = directory.checkpoints();
         let closed = in_parallel(&logs, threads, |log| log.close(!together).map(drop));
-        closed.into_iter().collect::<Result<(), _>>()?;
         if together {
-            volume.sync(&*self.disk)?;
+            self.on(directory, volume.sync(&*self.disk))?;
         }
+        closed.into_iter().collect::<Result<(), _>>()?;
         drop(checkpoints);
         self.write_checkpoints(directory)?;
         self.write_high_watermarks(directory)?;

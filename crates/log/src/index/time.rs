@@ -116,10 +116,11 @@ impl TimeIndex {
         })
     }
 
-    /// Forgets everything, whatever the file holds.
+    /// Forgets everything, whatever the file holds. A single entry stays in the file until
+    /// [`finish`](Self::finish) overwrites or cuts it: that is far cheaper than freeing its block.
     pub(crate) fn clear(&self) -> Result<(), StorageError> {
         let mut state = self.state.lock();
-        if self.file.size()? > 0 {
+        if self.file.size()? > ENTRY_BYTES as u64 {
             self.file.set_size(0)?;
         }
         *state = Some(Loaded::default());

@@ -125,7 +125,10 @@ impl Recovery<'_> {
         let trusted_to = if self.opening.was_clean { 0 } else { self.opening.recovery_point };
         let start = segments[first].recovery_start(trusted_to);
         // Later ones may be torn, or know more than the log still does: they are written again on the way.
-        self.snapshots.retain(self.home, |offset| offset <= start.offset)?;
+        // The one that a clean stop left at the recovery point stays if the log has been idle since.
+        let last_base_offset = segments[segments.len() - 1].base_offset();
+        let of_stop = self.snapshots.latest_in(start.offset.max(last_base_offset), trusted_to);
+        self.snapshots.retain(self.home, |offset| offset <= start.offset || Some(offset) == of_stop)?;
         let mut states = self.producers_at(segments, start.offset)?;
         for number in first..segments.len() {
             let segment = Arc::clone(&segments[number]);
@@ -153,6 +156,11 @@ impl Recovery<'_> {
         }
         let end_offset = segments.last().map_or(0, |last| last.end().0);
         states.set_end_offset(end_offset);
+        if let Some(offset) =
+            of_stop.filter(|at| *at != end_offset || snapshots::read(self.home, *at).is_err())
+        {
+            self.snapshots.remove(self.home, offset)?;
+        }
         Ok(states)
     }
 

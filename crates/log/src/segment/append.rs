@@ -43,8 +43,7 @@ impl Appender {
 
     /// Reserves more blocks if another append of `bytes` at `size` would go beyond the reserved ones.
     fn reserve_ahead(&mut self, file: &dyn disk::File, (size, bytes): (u64, u64), config: &LogConfig) {
-        if size >= RESERVING_SEGMENT_BYTES_MIN && self.reserved_to < (size + bytes).min(config.segment_bytes)
-        {
+        if self.reserved_to < (size + bytes).min(config.segment_bytes) {
             self.reserved_to = (size + (size / 8).min(RESERVED_BYTES_MAX)).min(config.segment_bytes);
             file.reserve(size, self.reserved_to.saturating_sub(size));
         }
@@ -92,8 +91,16 @@ impl Segment {
         if let Some(last) = batches.last() {
             self.end.store(last.last_offset + 1, position as i64);
         }
-        appender.reserve_ahead(&*file, (position, position - start), config);
+        if self.reserves_blocks() {
+            appender.reserve_ahead(&*file, (position, position - start), config);
+        }
         Ok(())
+    }
+
+    /// Segments without timestamps reserve nothing: retention goes by their modification time, which freeing
+    /// the blocks would renew.
+    fn reserves_blocks(&self) -> bool {
+        self.size() >= RESERVING_SEGMENT_BYTES_MIN && self.max_timestamp.load().0 >= 0
     }
 
     /// An index may lack entries, it is then only slower: what cannot be written is left out.
@@ -164,7 +171,7 @@ impl Segment {
             self.time_index.append(largest)?;
         }
         // This also frees reserved blocks, including those from before a crash.
-        if appender.has_unclean_tail || self.size() >= RESERVING_SEGMENT_BYTES_MIN {
+        if appender.has_unclean_tail || self.reserves_blocks() {
             self.log.set_size(self.size())?;
             appender.has_unclean_tail = false;
         }

@@ -211,6 +211,6 @@ impl Segment {
     /// behind records that replaced its beginning.
     fn cut_log(&self, size: u64) -> Result<(), StorageError> {
         self.log.set_size(size)?;
-        self.log.sync()
+        self.log.sync_alone()
     }
 }
