@@ -87,6 +87,7 @@ impl MetadataPublisher {
             // `follow_leaders` has told the changed partitions already.
             let told = self.is_registered.then_some(&delta.changed_partitions);
             tell_of_brokers(&image, &hosted, told);
+            self.broker.parking.brokers_changed(&delta.brokers);
         }
         self.broker.hosted.store(Arc::new(hosted));
         self.broker.publish_image(image.clone());

@@ -208,7 +208,7 @@ fn checkpoint_high_watermarks(MaintenanceContext { broker, .. }: &MaintenanceCon
 
 fn sync_new_folders(MaintenanceContext { broker, .. }: &MaintenanceContext) {
     if let Err(error) = broker.log_dirs().sync_new_folders() {
-        broker.note_storage_error(&error);
+        tracing::warn!("{error}; new partitions are synced one by one. Check the disk");
     }
 }
 

@@ -142,9 +142,9 @@ impl Task {
         }
     }
 
-    /// Waits, but not beyond a change of what is followed.
+    /// Waits, but only until there is a new partition to follow.
     async fn pause(&self, ms: u64) {
-        let _ = tokio::time::timeout(Duration::from_millis(ms), self.slot.woken.notified()).await;
+        let _ = tokio::time::timeout(Duration::from_millis(ms), self.slot.something_to_follow()).await;
     }
 
     fn hang_up(&mut self) {

@@ -2,6 +2,7 @@
 //! followed here.
 
 use std::collections::BTreeMap;
+use std::mem::discriminant;
 use std::sync::Arc;
 
 use klamm_replica::FetchKey;
@@ -57,9 +58,13 @@ impl Slot {
         }
     }
 
+    /// A run of changes of one kind wakes the fetcher once: a failover brings tens of thousands.
     fn tell(&self, change: Change) {
-        self.changes.lock().push(change);
-        self.woken.notify_one();
+        let mut changes = self.changes.lock();
+        if changes.last().map(discriminant) != Some(discriminant(&change)) {
+            self.woken.notify_one();
+        }
+        changes.push(change);
     }
 }
 

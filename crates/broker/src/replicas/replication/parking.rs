@@ -7,9 +7,9 @@
 //! It also returns within a quarter of `replica.lag.time.max.ms`. That renews the follower's caught-up time
 //! and delivers rare changes that wake nobody, such as a log start that retention moved.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::task::{Wake, Waker};
 
 use klamm_replica::{FetchKey, FetchPlan, PartitionAnswer, PartitionKey, TopicKey};
@@ -34,8 +34,12 @@ type Spot = (i64, FetchKey);
 /// The parked partitions of one session.
 #[derive(Default)]
 struct LargeSession {
+    replica_id: i32,
     parked: Mutex<BTreeMap<Spot, Waiting>>,
     changes: Arc<Changes>,
+    /// Whether many partitions returned for the present fetch. Most are still idle, and parking them again
+    /// at once is cheaper than waiting for each.
+    has_many_returns: AtomicBool,
 }
 
 #[derive(Default)]
@@ -57,7 +61,6 @@ impl Wake for Watch {
 /// A follower's fetch in a large session.
 pub(crate) struct LargeFetch {
     session: Arc<LargeSession>,
-    replica_id: i32,
     began_ms: i64,
     short_waits_until_ms: i64,
 }
@@ -70,6 +73,7 @@ impl Parking {
         let mut parked = session.parked.lock();
         let mut spots = std::mem::take(&mut *session.changes.spots.lock());
         spots.extend(parked.keys().take_while(|(due_ms, _)| *due_ms <= now_ms));
+        session.has_many_returns.store(spots.len() >= LARGE_SESSION_PARTITIONS, Ordering::Relaxed);
         spots.iter().for_each(|spot| drop(parked.remove(spot)));
         let key =
             |(_, key): Spot| PartitionKey { topic: TopicKey::Id(key.topic_id), partition: key.partition };
@@ -86,15 +90,20 @@ impl Parking {
         {
             broker.fetch_sessions().remove_abandoned_by_followers(began_ms);
             sessions.retain(|id, _| broker.fetch_sessions().contains(*id));
-            sessions.insert(session_id, Arc::default());
+            sessions.insert(session_id, Arc::new(LargeSession { replica_id, ..LargeSession::default() }));
         }
         let short_waits_until_ms = self.short_waits_until_ms.load(Ordering::SeqCst);
-        Some(LargeFetch {
-            session: sessions.get(&session_id)?.clone(),
-            replica_id,
-            began_ms,
-            short_waits_until_ms,
-        })
+        Some(LargeFetch { session: sessions.get(&session_id)?.clone(), began_ms, short_waits_until_ms })
+    }
+
+    /// Returns all partitions of followers whose registration has changed. A follower that was fenced has
+    /// left the ISRs, and rejoins one only by a fetch of its partition.
+    pub(crate) fn brokers_changed(&self, brokers: &BTreeSet<i32>) {
+        for session in self.sessions.lock().values().filter(|session| brokers.contains(&session.replica_id)) {
+            let parked = session.parked.lock();
+            *session.changes.spots.lock() = parked.keys().copied().collect();
+            session.changes.woken.notify_one();
+        }
     }
 
     /// Ends the waiting fetches and keeps the next ones short, because followers are about to ask for a
@@ -116,9 +125,10 @@ impl LargeFetch {
         self.session.changes.woken.clone()
     }
 
-    /// Whether a partition outside of the plan needs a fetch, so that this one must not wait.
+    /// Whether the next fetch would have another plan, so that this one should not wait.
     pub(crate) fn is_outdated(&self, parking: &Parking) -> bool {
         !self.session.changes.spots.lock().is_empty()
+            || self.session.has_many_returns.load(Ordering::Relaxed)
             || parking.short_waits_until_ms.load(Ordering::SeqCst) != self.short_waits_until_ms
     }
 
@@ -134,7 +144,7 @@ impl LargeFetch {
             // Spread over the second eighth, so that no fetch has to read all partitions.
             let spot = (self.began_ms + eighth_ms + spread(id).rem_euclid(eighth_ms as usize + 1) as i64, id);
             let waker = Waker::from(Arc::new(Watch(self.session.changes.clone(), spot)));
-            if let Some(waiting) = partition.watch_if_idle(self.replica_id, wanted, waker) {
+            if let Some(waiting) = partition.watch_if_idle(self.session.replica_id, wanted, waker) {
                 parked.insert(spot, waiting);
                 idle.push((key, wanted));
             }
