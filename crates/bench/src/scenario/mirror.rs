@@ -1,11 +1,13 @@
-//! A mirror between two brokers: its CPU for a backlog, and the delay that it adds to a steady stream.
+//! A mirror between two brokers: its CPU under load and for a backlog, and the delay that it adds to a steady stream.
 //!
-//! The target is the mirror; the brokers are always Klamm. Both mirrors read the same file, and only the
-//! second backlog counts, so that the JVM has compiled its code.
+//! The target is the mirror; the brokers are always Klamm. Both mirrors read the same file, and the
+//! first load does not count, so that the JVM has compiled its code.
 
 use std::fs;
 use std::thread;
 use std::time::Duration;
+
+use rustix::process::Signal;
 
 use super::Goal::AtMost;
 use super::program::{Program, wait_for};
@@ -48,14 +50,15 @@ pub(super) fn scenarios() -> impl Iterator<Item = Scenario> {
     MODES.iter().map(|mode| Scenario {
         name: mode.name.to_owned(),
         about: format!(
-            "{} copies a backlog of records of {} bytes; then {PER_SECOND} records/s, from when each was due \
-             at the source to a consumer of the target",
+            "{} copies records of {} bytes as they are written, then a backlog; then {PER_SECOND} records/s, \
+             from when each was due at the source to a consumer of the target",
             mode.about, mode.value_bytes
         ),
         floor: None,
         is_quick: false,
         metrics: vec![
             Metric::new("CPU s per GB").against_kafka(AtMost(0.2)),
+            Metric::new("backlog CPU s per GB").against_kafka(AtMost(0.2)),
             Metric::new("delay p50 ms").against_kafka(AtMost(0.1)),
             Metric::new("delay p99 ms"),
             Metric::new("MiB after load"),
@@ -78,19 +81,24 @@ fn run(stage: &Stage<'_>, mode: &Mode) -> Result<Figures> {
     let batch = PreparedBatch::new(BatchShape::filling(BATCH_BYTES, mode.value_bytes));
     let bytes = stage.scale.counted.as_secs().max(1) * BYTES_PER_COUNTED_SECOND;
     let mut records = 0;
-    let mut copy = || {
+    let mut copy = |is_backlog: bool| {
         let before = cpu_seconds(mirror.id())?;
+        if is_backlog {
+            mirror.signal(Signal::STOP)?;
+        }
         records += (fill(&source, &backlog, &batch, bytes)? * batch.records) as i64;
+        mirror.signal(Signal::CONT)?;
         wait_for("the copy", LOOK, &|| has_records(&target, &backlog, records).unwrap_or(false))?;
-        cpu_seconds(mirror.id()).map(|after| after - before)
+        cpu_seconds(mirror.id()).map(|after| (after - before) / (bytes as f64 / 1e9))
     };
-    copy()?;
-    let cpu = copy()? / (bytes as f64 / 1e9);
+    copy(false)?;
+    let (cpu, backlog_cpu) = (copy(false)?, copy(true)?);
     rustix::fs::sync();
     let timetable = Timetable::new(PER_SECOND, stage.scale.warm_up, stage.scale.open_loop);
     let delays = delays([&source, &target], &stream, mode.value_bytes, timetable)?;
     Ok(Figures::new([
         cpu,
+        backlog_cpu,
         delays.percentile_ms(50.0),
         delays.percentile_ms(99.0),
         resident_mib(mirror.id())?,

@@ -7,6 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use klamm_peers::jars::{self, Jars};
+use rustix::process::{Pid, Signal, kill_process};
 
 use super::Stage;
 use crate::failure::{Failure, Result};
@@ -34,6 +35,10 @@ impl Program {
         }
         command.arg(file).stderr(File::create(file.with_extension("log"))?);
         Ok(Self { began: Instant::now(), process: command.spawn()? })
+    }
+
+    pub(super) fn signal(&self, signal: Signal) -> Result<()> {
+        Ok(kill_process(Pid::from_child(&self.process), signal).map_err(std::io::Error::from)?)
     }
 
     pub(super) fn id(&self) -> u32 {
