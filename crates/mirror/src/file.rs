@@ -70,6 +70,10 @@ impl MirrorFile {
                 "the setting clusters has to name 2 to {CLUSTERS_MAX} clusters, as in `clusters = A, B`"
             )));
         }
+        let is_odd = |c: char| c.is_whitespace() || c == '"' || c == '\'';
+        if let Some(name) = config.settings().keys().chain(&clusters).find(|it| it.ends_with(is_odd)) {
+            return Err(Error::config(format!("the name {name:?} ends in a quote or a space; remove it")));
+        }
         Ok(Self { config, clusters })
     }
 

@@ -10,7 +10,7 @@ pub(crate) const INTERVAL_MIN: Duration = Duration::from_millis(100);
 pub(crate) const INTERVAL_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 /// Failed periodic work and unreadable partitions are retried after this pause at the latest.
 pub(crate) const RETRY_PAUSE: Duration = Duration::from_secs(10);
-/// A poll takes no further batch once it has so many bytes of keys and values.
+/// A poll takes no further batch once it has so many bytes of keys, values and headers.
 pub(crate) const POLL_BYTES: usize = 1 << 20;
 /// Offset syncs of one partition that wait to be written. A further one replaces the newest.
 pub(crate) const PENDING_SYNCS_MAX: usize = 32;
@@ -18,6 +18,8 @@ pub(crate) const PENDING_SYNCS_MAX: usize = 32;
 pub(crate) const SYNC_PAUSE: Duration = Duration::from_millis(50);
 /// Time for the last offset syncs of a task that stops.
 pub(crate) const LAST_SYNCS_TIMEOUT: Duration = Duration::from_secs(2);
+/// Gaps in the source's offsets are compared with its log start this often.
+pub(crate) const GAP_INTERVAL: Duration = Duration::from_secs(1);
 /// Requests in flight when each group or partition needs its own.
 pub(crate) const LOOKUPS_MAX: usize = 32;
 /// Topics in one request about settings or ACLs.

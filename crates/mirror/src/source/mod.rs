@@ -1,5 +1,6 @@
 //! `MirrorSourceConnector`: keeps remote topics in step with the source, and deals partitions out to tasks.
 
+mod gaps;
 mod syncs;
 mod task;
 mod topics;

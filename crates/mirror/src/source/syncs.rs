@@ -92,9 +92,11 @@ async fn keep_writing(
     mut news: watch::Receiver<()>,
 ) {
     while news.changed().await.is_ok() {
-        let syncs = std::mem::take(&mut *pending.lock());
+        let mut syncs = std::mem::take(&mut *pending.lock());
         while let Err(error) = write(&producer, &topic, &syncs).await {
             tracing::warn!("offsets of groups cannot be translated, retrying: {error}");
+            // Some may be written already, and an older sync behind a newer one voids the history.
+            syncs.values_mut().for_each(|queue| *queue = Vec::from_iter(queue.pop()));
             sleep(RETRY_PAUSE).await;
         }
         sleep(SYNC_PAUSE).await;

@@ -6,26 +6,23 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::try_join_all;
-use klamm_client::{
-    AutoOffsetReset, ConsumeError, Consumer, Event, IsolationLevel, OffsetSpec, Records, StartAt,
-    TopicPartition,
-};
+use klamm_client::{AutoOffsetReset, ConsumeError, Consumer, Event, Records, StartAt, TopicPartition};
 use klamm_connect::config::Config;
 use klamm_connect::data::Map;
 use klamm_connect::{
     Context, Copied, Error, MetricSource, SourceRecord, SourceTask, SourceTaskContext, now_ms,
 };
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until};
 
+use super::gaps::Gaps;
 use super::syncs::{SyncSchedule, SyncWriter};
 use super::{ASSIGNED, TASK_BANDWIDTH};
-use crate::limits::{LOOKUPS_MAX, POLL_BYTES, RETRY_PAUSE, STATUS_TIMEOUT};
+use crate::limits::{LOOKUPS_MAX, POLL_BYTES, RETRY_PAUSE};
 use crate::metrics::{Metric, Summary, TaskMetrics};
 use crate::source_offsets::source_partition;
-use crate::tail::{Offsets, list_offsets};
 use crate::{Bandwidth, Flow, OffsetPair, SOURCE_CONNECTOR, Side};
 
-/// The bytes that a record counts for in a poll beside its key and value.
+/// The bytes that a record counts for in a poll beside its content.
 const RECORD_BYTES: usize = 64;
 /// With a limit on bandwidth, one fetch takes at most this part of a second's bytes.
 const FETCHES_PER_SECOND: u64 = 4;
@@ -35,6 +32,7 @@ pub(crate) struct CopyTask {
     consumer: Consumer,
     partitions: BTreeMap<TopicPartition, Partition>,
     syncs: Option<SyncWriter>,
+    gaps: Gaps,
     bandwidth: Bandwidth,
     poll_bytes: usize,
     metrics: Arc<TaskMetrics>,
@@ -46,6 +44,7 @@ pub(crate) struct CopyTask {
 struct Partition {
     remote: TopicPartition,
     source_partition: Map,
+    /// The place behind the records that were polled.
     start: StartAt,
     schedule: SyncSchedule,
 }
@@ -70,14 +69,13 @@ impl SourceTask for CopyTask {
             consumer: Consumer::new(settings).context("the consumer of the source")?,
             syncs: flow.is_on("emit.offset-syncs.enabled").then(|| SyncWriter::start(&flow)).transpose()?,
             metrics: TaskMetrics::new(&flow, SOURCE_CONNECTOR, &context)?,
+            gaps: Gaps::start(flow.to_string(), flow.admin(Side::Source)?),
             stalled: Vec::new(),
             retry_at: Instant::now(),
             flow,
             partitions,
             bandwidth,
         };
-        // A source that does not answer is the consumer's to report.
-        let _ = timeout(STATUS_TIMEOUT, task.warn_of_deleted_records()).await;
         task.consumer
             .assign(task.partitions.iter().map(|(name, it)| (name.clone(), it.start)))
             .context(ASSIGNED)?;
@@ -95,6 +93,7 @@ impl SourceTask for CopyTask {
         while let Some(event) = next {
             match event {
                 Ok(Event::Records(records)) => {
+                    self.advance(&records);
                     let Partition { remote, source_partition, .. } = &self.partitions[records.partition()];
                     bytes += self.measure(remote, &records);
                     batches.push(SourceRecord::of_batch(
@@ -148,6 +147,15 @@ impl SourceTask for CopyTask {
 }
 
 impl CopyTask {
+    fn advance(&mut self, records: &Records) {
+        let Some(partition) = self.partitions.get_mut(records.partition()) else { return };
+        if let StartAt::Offset(expected) = partition.start {
+            let first = records.iter().find_map(Result::ok).map_or(expected, |record| record.offset);
+            self.gaps.note(records.partition(), expected..first);
+        }
+        partition.start = StartAt::Offset(records.next_offset());
+    }
+
     /// Counts a fetched batch. Returns about how much memory it takes until it is written.
     fn measure(&self, remote: &TopicPartition, records: &Records) -> usize {
         let (mut ages, mut value_bytes, mut other_bytes, now) = (Summary::default(), 0, 0, now_ms());
@@ -155,6 +163,8 @@ impl CopyTask {
             ages = ages.and(Summary::of(now.saturating_sub(record.timestamp)));
             value_bytes += record.value.map_or(0, <[u8]>::len);
             other_bytes += record.key.map_or(0, <[u8]>::len) + RECORD_BYTES;
+            other_bytes +=
+                record.headers.map(|it| it.key.len() + it.value.map_or(0, <[u8]>::len)).sum::<usize>();
         }
         self.metrics.record(Metric::RecordAge, remote, None, ages);
         self.metrics.record(Metric::Bytes, remote, None, Summary::of(value_bytes as i64));
@@ -181,30 +191,6 @@ impl CopyTask {
                 self.consumer.position(&partition).map_or(self.partitions[&partition].start, StartAt::Offset);
             self.consumer.seek(&partition, start).context(ASSIGNED)
         })
-    }
-
-    /// Retention may have overtaken a mirror that was down.
-    async fn warn_of_deleted_records(&self) {
-        let names: Vec<_> = self.partitions.keys().cloned().collect();
-        let starts = list_offsets(
-            &self.consumer.admin(),
-            &names,
-            OffsetSpec::Earliest,
-            IsolationLevel::ReadUncommitted,
-        )
-        .await;
-        let starts: Offsets = starts.unwrap_or_default();
-        for (name, partition) in &self.partitions {
-            if let (StartAt::Offset(next), Some(&first)) = (partition.start, starts.get(name))
-                && next < first
-            {
-                tracing::warn!(
-                    "{}: offsets {next} to {} of {name} were deleted before they were copied",
-                    self.flow,
-                    first - 1
-                );
-            }
-        }
     }
 }
 

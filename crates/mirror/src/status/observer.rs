@@ -127,7 +127,9 @@ impl Observer {
         let names: Vec<_> = wanted.iter().flat_map(|(topic, count)| partitions(topic, *count)).collect();
         let mut copies: Vec<_> = names.iter().map(|name| self.remote(name)).collect();
         copies.retain(|it| present.get(&*it.topic).is_some_and(|count| (it.partition as usize) < *count));
+        let earlier = self.stored.offsets.clone();
         let sources = ranges(&self.topics.source, &names, self.isolation).await?;
+        self.stored.read_offsets().await?;
         // With exactly-once, stored offsets are always current.
         if self.flow().is_on("emit.offset-syncs.enabled") && !self.flow().is_exactly_once() {
             problems.extend(self.stored.read_syncs().await.err().map(|error| error.to_string()));
@@ -144,7 +146,7 @@ impl Observer {
             let synced =
                 self.stored.syncs.get(&name).and_then(|sync| lag::position_after(*sync, target.end, lag_max));
             let position = stored.max(synced).unwrap_or(source.start);
-            if stored > Some(source.end) {
+            if earlier.get(&name) >= Some(&source.end) {
                 problems.push(format!("{name} ends at offset {}, but was copied up to {position}: it was truncated or created anew", source.end));
             } else if position < source.start - 1 {
                 // A single offset is usually a transaction marker.

@@ -44,15 +44,19 @@ impl Stored {
         })
     }
 
-    /// Catches up with the topics that are always on the target.
-    pub(super) async fn read_target(&mut self) -> Result<(), Error> {
+    pub(super) async fn read_offsets(&mut self) -> Result<(), Error> {
         let mut on_offset = |key: &[u8], value: &[u8], _| {
             if let Some(partition) = copied_partition(&json(key)[1], &self.source) {
                 set(&mut self.offsets, partition, json(value)["offset"].as_i64());
             }
             Ok(())
         };
-        self.offsets_topic.read(&mut on_offset).await?;
+        self.offsets_topic.read(&mut on_offset).await
+    }
+
+    /// Catches up with the topics that are always on the target.
+    pub(super) async fn read_target(&mut self) -> Result<(), Error> {
+        self.read_offsets().await?;
         let mut on_status = |key: &[u8], value: &[u8], _| {
             let job = String::from_utf8_lossy(key).trim_start_matches("status-").replacen('-', " ", 1);
             set(&mut self.failures, job, json(value)["trace"].as_str().map(messages));

@@ -56,6 +56,7 @@ fn a_topic_that_is_left_out_has_a_reason() {
 async fn a_file_that_cannot_work_starts_nothing() {
     for (line, problem) in [
         ("clusters=A,A", "has to name 2 to"),
+        ("clusters='A,B'", "ends in a quote"),
         ("clusters=A,B,C", "set C.bootstrap.servers"),
         ("A->B.enabled=yes", "A->B.enabled: Expected value to be either true or false"),
         ("topics=*", "configuration topics"),
