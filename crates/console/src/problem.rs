@@ -50,7 +50,7 @@ impl Problem {
             | ErrorCode::GROUP_AUTHORIZATION_FAILED
             | ErrorCode::CLUSTER_AUTHORIZATION_FAILED
             | ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED => {
-                Self::forbidden(format!("The cluster's ACLs do not allow you this ({detail})."))
+                Self::forbidden(format!("The cluster's ACLs do not allow this ({detail})."))
             }
             ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
             | ErrorCode::GROUP_ID_NOT_FOUND

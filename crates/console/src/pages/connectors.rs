@@ -70,7 +70,7 @@ pub(super) async fn show(visit: &Visit, name: &str) -> Result<Page> {
         (section("Settings", table([Long("Setting"), Long("Value")], rows)))
     };
     let actions = html! {
-        form.actions.changes method="post" {
+        form.changes method="post" {
             @for (value, label) in ACTIONS {
                 button name="do" value=(value) { (label) }
             }

@@ -4,7 +4,7 @@ use klamm_client::{Quorum, QuorumReplica};
 use maud::{Markup, html};
 
 use crate::http::Visit;
-use crate::problem::Result;
+use crate::problem::{Problem, Result};
 use crate::view::table::Column::{Long, Number, Short};
 use crate::view::table::{Paged, cells, table};
 use crate::view::text::{count, known, list};
@@ -15,8 +15,14 @@ use crate::view::{Page, Tone, badge, facts, live, section};
 const SILENCE_MS_MAX: i64 = 10_000;
 
 pub(super) async fn show(visit: &Visit) -> Result<Page> {
-    let quorum = visit.cluster.admin.describe_quorum().await?;
     let features = visit.cluster.admin.describe_features().await?;
+    let quorum = match visit.cluster.admin.describe_quorum().await {
+        Err(error) if Problem::from(error.clone()).status.is_server_error() => {
+            let remedy = "Check that a majority of the controllers run and reach each other.";
+            return Err(Problem::unavailable(format!("The quorum does not answer: {error}. {remedy}")));
+        }
+        quorum => quorum?,
+    };
     let nodes: Vec<_> = quorum.voters.iter().chain(&quorum.observers).collect();
     let columns = [
         Short("Node"),
