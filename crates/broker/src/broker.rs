@@ -13,6 +13,7 @@ use klamm_protocol::messages::CreateTopicsRequest;
 use klamm_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use klamm_protocol::{ErrorCode, Uuid};
 use klamm_replica::FetchSessions;
+use klamm_replica::tier::METADATA_TOPIC;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 
@@ -36,7 +37,7 @@ use crate::replicas::replication::{Fetchers, IsrChanges, Parking};
 use crate::replicas::share::SharedPartitions;
 use crate::replicas::throttles::Throttles;
 use crate::security::Security;
-use crate::tier::TierState;
+use crate::tier::{TierState, new_metadata_topic};
 
 /// Topics that were not created, and why.
 pub(crate) type Failures = Vec<(String, String)>;
@@ -352,6 +353,7 @@ impl Broker {
                     setting("retention.ms", -1),
                 ],
             ),
+            METADATA_TOPIC => new_metadata_topic(&klamm_config::RemoteConfig::new(&self.layers())),
             TRANSACTION_STATE => topic(
                 name,
                 config.transaction_state_log_num_partitions,

@@ -210,6 +210,8 @@ pub(crate) const TIER_PEER_WAIT_MS_MAX: u64 = 10_000;
 pub(crate) const TIER_RETRY_MS: u64 = 1000;
 /// Bytes of one partition that a fetch gets from the store, unless one batch is larger.
 pub(crate) const TIER_FETCH_BYTES_MAX: i32 = 2 << 20;
+/// Partitions of one fetch that are read from the store at a time, so that other consumers get their turn.
+pub(crate) const TIER_READS_PER_FETCH_MAX: usize = 16;
 /// Blocks from a reader's position on that are loaded before it asks.
 pub(crate) const TIER_READ_AHEAD_BLOCKS: usize = 5;
 /// How long remote records wait in memory for a consumer that may have stopped.

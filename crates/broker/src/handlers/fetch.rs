@@ -31,6 +31,7 @@ use crate::connections::request::{
     HandlerResult, Outcome, RequestContext, RequestError, Responder, Response,
 };
 use crate::handlers::leader_endpoints::leader_endpoints;
+use crate::limits::TIER_READS_PER_FETCH_MAX;
 use crate::replicas::partition::{FetchedPartition, Isolation, Partition, Reader, Waiting};
 use crate::replicas::replication::{LargeFetch, Nearby};
 use crate::security::authorization::Resource;
@@ -226,8 +227,8 @@ struct Fetched {
     is_urgent: bool,
     /// Whether a partition has more than a limit let through: waiting would bring nothing that fits.
     is_cut: bool,
-    /// Whether a partition waits for tiered storage.
-    awaits_remote: bool,
+    /// How many partitions wait for tiered storage.
+    awaiting_remote: usize,
 }
 
 /// Has slices read into the page cache on a helper thread: one who reads last year's data must not hold up
@@ -273,7 +274,7 @@ impl Fetch {
             bytes: 0,
             is_urgent: false,
             is_cut: false,
-            awaits_remote: false,
+            awaiting_remote: 0,
         };
         for (key, wanted) in &self.plan.partitions {
             let room = self.limits.max_bytes.saturating_sub(fetched.bytes);
@@ -282,7 +283,7 @@ impl Fetch {
             let partition = match self.find(key) {
                 Ok(partition) => {
                     let mut one = self.read_one(&partition, wanted, (max_bytes, first), pass);
-                    if one.is_remote {
+                    if one.is_remote && fetched.awaiting_remote < TIER_READS_PER_FETCH_MAX {
                         self.remote_wish(wanted, (!first).then_some(room), pass).serve(&partition, &mut one);
                     }
                     one
@@ -292,7 +293,7 @@ impl Fetch {
             fetched.bytes += partition.record_bytes();
             fetched.is_urgent |= partition.is_urgent();
             fetched.is_cut |= partition.has_more;
-            fetched.awaits_remote |= partition.is_remote;
+            fetched.awaiting_remote += usize::from(partition.is_remote);
             fetched.partitions.push(partition);
         }
         fetched
@@ -382,7 +383,7 @@ impl Fetch {
     }
 
     fn is_complete(&self, fetched: &Fetched) -> bool {
-        if fetched.awaits_remote && fetched.bytes == 0 && !self.limits.is_over_quota {
+        if fetched.awaiting_remote > 0 && fetched.bytes == 0 && !self.limits.is_over_quota {
             return fetched.is_urgent;
         }
         !self.limits.may_wait
@@ -404,7 +405,7 @@ impl Fetch {
         loop {
             let places = self.register(&woken);
             let fetched = self.read(Pass::Again(&woken));
-            let deadline = if fetched.awaits_remote { remote_deadline } else { self.limits.deadline };
+            let deadline = if fetched.awaiting_remote > 0 { remote_deadline } else { self.limits.deadline };
             if self.is_complete(&fetched) || Instant::now() >= deadline {
                 return self.answer(fetched);
             }

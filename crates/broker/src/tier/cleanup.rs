@@ -67,6 +67,8 @@ impl Tier {
     }
 
     async fn sweep(&self, folders: Vec<String>) {
+        // A replay that is behind only finds fewer orphans.
+        let _ = self.catch_up_all().await;
         for name in folders {
             let Some((partition, topic_id)) = parse_partition_folder(&name) else { continue };
             let folder = format!("{}/{name}", self.broker.cluster_id());

@@ -96,6 +96,7 @@ impl RemoteWish<'_> {
             Some(tier) => self.claim(tier, partition, key, end_offset),
             None => Some(Outcome::Failed),
         };
+        fetched.is_remote = outcome.is_none() && key.offset < end_offset;
         match outcome {
             None => {}
             Some(Outcome::Failed) => fetched.error_code = ErrorCode::KAFKA_STORAGE_ERROR,

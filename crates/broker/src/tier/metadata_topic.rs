@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::future::join_all;
+use klamm_config::RemoteConfig;
 use klamm_metadata::TopicIdPartition;
 use klamm_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use klamm_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -79,33 +80,36 @@ struct Home {
     led: Option<Arc<Partition>>,
 }
 
+/// Returns the topic as it has to be created. With the retention of ordinary topics it would lose segments.
+pub(crate) fn new_metadata_topic(config: &RemoteConfig) -> CreatableTopic<'static> {
+    let settings = [
+        ("cleanup.policy", "delete".to_owned()),
+        // Local segments are deleted on the strength of these records.
+        ("flush.messages", "1".to_owned()),
+        ("min.insync.replicas", config.metadata_min_isr.to_string()),
+        ("remote.storage.enable", "false".to_owned()),
+        ("retention.bytes", "-1".to_owned()),
+        ("retention.ms", config.metadata_retention_ms.to_string()),
+        ("unclean.leader.election.enable", "false".to_owned()),
+    ];
+    CreatableTopic {
+        name: METADATA_TOPIC.into(),
+        num_partitions: config.metadata_partitions,
+        replication_factor: config.metadata_replication_factor,
+        configs: settings
+            .map(|(name, value)| CreatableTopicConfig { name: name.into(), value: Some(value.into()) })
+            .into(),
+        ..CreatableTopic::default()
+    }
+}
+
 impl Tier {
     /// Returns whether the topic exists now.
     pub(super) async fn create_metadata_topic(&self) -> bool {
         if self.broker.image().topics.by_name(METADATA_TOPIC).is_some() {
             return true;
         }
-        let config = self.config();
-        let settings = [
-            ("cleanup.policy", "delete".to_owned()),
-            // Local segments are deleted on the strength of these records.
-            ("flush.messages", "1".to_owned()),
-            ("min.insync.replicas", config.metadata_min_isr.to_string()),
-            ("remote.storage.enable", "false".to_owned()),
-            ("retention.bytes", "-1".to_owned()),
-            ("retention.ms", config.metadata_retention_ms.to_string()),
-            ("unclean.leader.election.enable", "false".to_owned()),
-        ];
-        let topic = CreatableTopic {
-            name: METADATA_TOPIC.into(),
-            num_partitions: config.metadata_partitions,
-            replication_factor: config.metadata_replication_factor,
-            configs: settings
-                .map(|(name, value)| CreatableTopicConfig { name: name.into(), value: Some(value.into()) })
-                .into(),
-            ..CreatableTopic::default()
-        };
-        let is_created = self.broker.create_topics(vec![topic]).await.is_empty();
+        let is_created = self.broker.create_topics(vec![new_metadata_topic(&self.config())]).await.is_empty();
         if !is_created {
             tracing::warn!(
                 "nothing is tiered until {METADATA_TOPIC} exists; in a small cluster, lower \

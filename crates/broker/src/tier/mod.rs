@@ -29,6 +29,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 
 pub(crate) use fetches::RemoteWish;
+pub(crate) use metadata_topic::new_metadata_topic;
 
 use crate::broker::Broker;
 use crate::environment::{ExecutorStopped, Place};

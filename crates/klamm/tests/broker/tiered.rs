@@ -285,6 +285,22 @@ fn quotas_hold_copies_and_reads_back_until_they_are_raised() {
 }
 
 #[test]
+fn the_metadata_topic_survives_clients_growth_and_trimming() {
+    const METADATA: &str = "__remote_log_metadata";
+    let it = Tiered::start(&[]);
+    it.broker.klamm_with_input(&["produce", METADATA, "-p", "0"], b"no segment\nnor this\n");
+    assert_eq!(it.json(&["topic", "describe", METADATA])["settings"]["retention.ms"], "-1");
+    it.broker.out(&["topic", "delete-records", &format!("{METADATA}:0"), "--before", "1", "--execute"]);
+    it.set(TIERED);
+    it.produce(0..100);
+    it.wait_for_eviction();
+    it.broker.out(&["topic", "alter", METADATA, "--partitions", "7"]);
+    it.produce(100..200);
+    it.wait_for_eviction();
+    it.crash(|_| ()).assert_holds(0..200);
+}
+
+#[test]
 fn verify_finds_damaged_and_missing_objects() {
     let it = Tiered::start(TIERED);
     it.produce(0..150);

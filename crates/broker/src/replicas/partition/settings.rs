@@ -12,6 +12,7 @@ use klamm_metadata::mirror_state::MirrorState;
 use klamm_records::{Codec, Compression, DecompressLimits, ProduceRules, TimestampType};
 
 use crate::controller::config_rules::values;
+use crate::coordinators::internal_topics::is_internal;
 use crate::replicas::throttles::ThrottledReplicas;
 
 /// Settings shared by all partitions of a topic.
@@ -42,7 +43,9 @@ impl PartitionSettings {
     ) -> (Self, Vec<TopicConfigError>) {
         let overrides = image.configs.of(&ConfigResource::topic(topic));
         let overrides = overrides.map(|settings| values(settings.iter())).unwrap_or_default();
-        let (config, refused) = TopicConfig::defaults(layers).with_valid_overrides(&overrides);
+        let (mut config, refused) = TopicConfig::defaults(layers).with_valid_overrides(&overrides);
+        // Brokers replay their own topics from the local disk.
+        config.remote_storage_enable &= !is_internal(topic) && topic != klamm_replica::tier::METADATA_TOPIC;
         (Self { mirror: MirrorState::of(image, topic), ..Self::new(config, broker) }, refused)
     }
 
