@@ -22,6 +22,7 @@ mod retention;
 mod stage;
 mod start;
 mod streams;
+mod tiered;
 mod tls;
 mod transactions;
 mod warm;
@@ -139,6 +140,7 @@ pub(crate) fn all() -> Vec<Scenario> {
     all.extend(recompress::scenarios());
     all.extend([transactions::scenario(), rebalance::scenario()]);
     all.push(tls::scenario());
+    all.push(tiered::scenario());
     all.extend([start::scenario(), memory::scenario(), connections::scenario(), partitions::scenario()]);
     all.extend(client::scenarios());
     all.extend(streams::scenarios());

@@ -18,6 +18,7 @@ mod rust_crates;
 mod security;
 mod sigkill;
 mod streams;
+mod tiered;
 
 /// All of them, in the order of the scorecard.
 pub(crate) fn all() -> Vec<Check> {
@@ -33,6 +34,7 @@ pub(crate) fn all() -> Vec<Check> {
         streams::CHECKS,
         folders::CHECKS,
         sigkill::CHECKS,
+        tiered::CHECKS,
         security::CHECKS,
         hostile::CHECKS,
         mixed::CHECKS,
