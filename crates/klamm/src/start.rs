@@ -104,7 +104,8 @@ async fn serve(
 ) -> Result<(), Failure> {
     let registry = InBroker::configured(&loaded)?;
     let remote = klamm_config::RemoteConfig::new(&loaded.layers);
-    let store = (remote.is_enabled && loaded.node.roles.broker).then(|| klamm_remote::open(&remote));
+    let store = (remote.is_enabled && remote.store.is_some() && loaded.node.roles.broker)
+        .then(|| klamm_remote::open(&remote));
     let store = store.transpose().map_err(|error| Failure::new(error.to_string()))?;
     let console = OfNode::configured(&loaded)?;
     let mut stop = Box::pin(stop);

@@ -23,8 +23,7 @@ pub struct LogConfig {
     pub delete: bool,
     /// Whether `cleanup.policy` has `compact`.
     pub compact: bool,
-    /// `remote.storage.enable`: the log may start before its first segment, and tiered storage applies
-    /// retention.
+    /// `remote.storage.enable`: the log may start before its first segment.
     pub is_tiered: bool,
     /// `min.cleanable.dirty.ratio`: a compaction is due when a larger share of what it would go over is new.
     pub min_cleanable_dirty_ratio: f64,

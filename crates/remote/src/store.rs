@@ -21,6 +21,10 @@ use crate::OpenError;
 
 /// There is one thread for this many cores.
 const CORES_PER_THREAD: usize = 4;
+/// Helpers of each thread that read and write a folder's files. The allocator keeps memory for each.
+const FILE_THREADS_MAX: usize = 4;
+/// Added to the niceness of all these threads.
+const NICENESS: i32 = 5;
 /// An operation with its retries and pages ends after this many request time-outs, also on a hanging mount.
 const TIMEOUTS_PER_OPERATION: u32 = 10;
 
@@ -151,10 +155,24 @@ fn describe(error: &(dyn Error + 'static)) -> String {
     words.collect::<Vec<_>>().join(" ")
 }
 
+/// Lets threads that serve clients run first. Linux keeps a priority for each thread, and its helpers inherit
+/// it.
+fn give_way() {
+    if cfg!(target_os = "linux") {
+        let _ = rustix::process::nice(NICENESS);
+    }
+}
+
 fn start_thread() -> io::Result<(Handle, oneshot::Sender<()>)> {
-    let runtime =
-        tokio::runtime::Builder::new_current_thread().enable_all().thread_name("klamm-remote").build()?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .thread_name("klamm-remote")
+        .max_blocking_threads(FILE_THREADS_MAX)
+        .build()?;
     let (handle, (stop, stopped)) = (runtime.handle().clone(), oneshot::channel());
-    std::thread::Builder::new().name("klamm-remote".to_owned()).spawn(move || runtime.block_on(stopped))?;
+    std::thread::Builder::new().name("klamm-remote".to_owned()).spawn(move || {
+        give_way();
+        runtime.block_on(stopped)
+    })?;
     Ok((handle, stop))
 }

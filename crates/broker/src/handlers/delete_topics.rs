@@ -3,6 +3,7 @@
 use klamm_protocol::messages::delete_topics_response::DeletableTopicResult;
 use klamm_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
 use klamm_protocol::{ErrorCode, Reader, Uuid};
+use klamm_replica::tier::METADATA_TOPIC;
 use klamm_security::acl::Operation;
 
 use crate::connections::request::{HandlerResult, RequestContext};
@@ -25,7 +26,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     }
     let mut refused = Vec::new();
     let mut may_delete = |name: Option<&str>, topic_id: Uuid| {
-        let refusal = refuse_topic(context, name, topic_id);
+        let refusal =
+            refuse_topic(context, name, topic_id).or_else(|| refuse_tier_metadata(context, name, topic_id));
         let may_delete = refusal.is_none();
         refused.extend(refusal);
         may_delete
@@ -66,6 +68,29 @@ fn refuse_topic(
     let shown = name.or(found.filter(|_| is_visible)).map(|name| name.to_owned().into());
     let error_message = Some(access::reason(error_code).into());
     Some(DeletableTopicResult { name: shown, topic_id, error_code, error_message })
+}
+
+/// Without `__remote_log_metadata` no remote segment can be read.
+fn refuse_tier_metadata(
+    context: &RequestContext<'_>,
+    name: Option<&str>,
+    topic_id: Uuid,
+) -> Option<DeletableTopicResult<'static>> {
+    let image = context.broker.image();
+    image
+        .topics
+        .by_name(METADATA_TOPIC)
+        .filter(|topic| name == Some(METADATA_TOPIC) || topic.id == topic_id)?;
+    let mut settings =
+        image.configs.iter().filter_map(|(of, _)| image.configs.get(of, "remote.storage.enable"));
+    settings.any(|value| value.trim().eq_ignore_ascii_case("true")).then(|| DeletableTopicResult {
+        name: Some(METADATA_TOPIC.into()),
+        topic_id,
+        error_code: ErrorCode::POLICY_VIOLATION,
+        error_message: Some(
+            "it lists the remote segments of tiered topics; delete those topics first".into(),
+        ),
+    })
 }
 
 pub(crate) fn refuse(

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use klamm_config::load::Loaded;
-use klamm_config::{BrokerConfig, Layers, NodeConfig, RemoteConfig};
+use klamm_config::{BrokerConfig, Layers, NodeConfig};
 use klamm_controller::ControllerConfig;
 use klamm_log::remote::RemoteStore;
 use klamm_log::{DirsError, LogDirectory, LogDirs, StorageError};
@@ -114,11 +114,6 @@ pub enum StartError {
     /// The controller refused this broker, or was not there.
     #[error(transparent)]
     Registration(#[from] RegistrationError),
-    /// Tiered storage is on, and the program gave no store.
-    #[error(
-        "remote.log.storage.system.enable is true, but this program starts its broker without a remote store"
-    )]
-    NoRemoteStore,
     /// The broker was stopped while it started.
     #[error(transparent)]
     Stopped(#[from] ExecutorStopped),
@@ -147,12 +142,8 @@ pub async fn start_with_store(
     environment: Environment,
     store: Option<Arc<dyn RemoteStore>>,
 ) -> Result<Server, StartError> {
-    let Loaded { layers, node, broker: config, .. } = loaded;
-    let remote = RemoteConfig::new(&layers);
-    let tier = match remote.is_enabled && node.roles.broker {
-        true => Some(Arc::new(TierState::new(store.ok_or(StartError::NoRemoteStore)?, remote))),
-        false => None,
-    };
+    let Loaded { mut layers, node, broker: config, .. } = loaded;
+    let tier = node.roles.broker.then(|| TierState::configured(&mut layers, store)).flatten();
     let security = Security::new(&layers, &node)?;
     security.transport.fetch_signing_keys().await.map_err(SecurityError::from)?;
     let sockets = sockets::open(&environment, &node, &config).await?;

@@ -370,7 +370,8 @@ impl StoredSettings {
         }
         let (mut settings, _) = PartitionSettings::stored(&self.image, topic, &self.layers, &self.config);
         // The topic may be tiered by now. A log keeps its remote records until current metadata denies that.
-        if !settings.log.compact && klamm_config::RemoteConfig::new(&self.layers).is_enabled {
+        let may_be_tiered = !settings.log.compact || self.image.topics.by_name(topic).is_none();
+        if may_be_tiered && klamm_config::RemoteConfig::new(&self.layers).is_enabled {
             Arc::make_mut(&mut settings.log).is_tiered = true;
         }
         self.known.lock().insert(topic.to_owned(), settings.log.clone());

@@ -19,7 +19,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_config::RemoteConfig;
+use klamm_config::{Layers, RemoteConfig};
 use klamm_log::remote::{RemoteStore, SegmentObjects, StoreError, partition_folder, segment_folder};
 use klamm_log::{EpochStart, StorageError};
 use klamm_metadata::TopicIdPartition;
@@ -94,7 +94,20 @@ impl From<ExecutorStopped> for TierError {
 }
 
 impl TierState {
-    pub(crate) fn new(store: Arc<dyn RemoteStore>, config: RemoteConfig) -> Self {
+    /// A file taken over from Kafka may turn tiered storage on and name only a plug-in. The setting is then
+    /// dropped, so that the node starts and its controller refuses tiered topics.
+    pub(crate) fn configured(layers: &mut Layers, store: Option<Arc<dyn RemoteStore>>) -> Option<Arc<Self>> {
+        let config = Some(RemoteConfig::new(layers)).filter(|config| config.is_enabled)?;
+        if store.is_none() {
+            tracing::warn!("tiered storage is off: set klamm.remote.store to s3, gcs, azure or folder");
+            let mut file = layers.file().clone();
+            file.remove("remote.log.storage.system.enable");
+            *layers = Layers::new(file).ok()?;
+        }
+        Some(Arc::new(Self::new(store?, config)))
+    }
+
+    fn new(store: Arc<dyn RemoteStore>, config: RemoteConfig) -> Self {
         let state = Self {
             cache: Cache::new(store.clone(), config.cache_bytes as u64),
             store,
@@ -144,8 +157,8 @@ pub(crate) fn start(broker: &Arc<Broker>) {
     let Some(tier) = Tier::of(broker) else {
         for topic in broker.hosted().topics().filter(|topic| topic.partitions().take(1).any(is_tiered)) {
             tracing::error!(
-                "topic {} is tiered: its remote records cannot be read and its retention does not apply \
-                 until remote.log.storage.system.enable=true is set",
+                "topic {} is tiered: its remote records can neither be read nor expire \
+                 until remote.log.storage.system.enable=true and klamm.remote.store are set",
                 topic.name()
             );
         }

@@ -36,10 +36,10 @@ async fn work(tier: &Tier, partition: &Partition) -> Result<(), TierError> {
     loop {
         let (step, plan) = Step::decide(tier, partition).await?;
         tier.state.counters.lock().copy_lags.insert(id_of(partition), plan.copy_lag);
-        if let Some(offset) = plan.unreadable_below {
+        if let Some(offset) = plan.unlisted_offset {
             tracing::error!(
-                "{}: a plug-in of Apache Kafka tiered the records below offset {offset}, so they cannot be read \
-                 and retention is suspended; delete those records to go on",
+                "{}: offset {offset} is neither local nor in a segment that __remote_log_metadata lists: that topic \
+                 lost records, or a plug-in of Apache Kafka tiered it; restore the topic, or delete the records",
                 partition.name()
             );
         }

@@ -10,7 +10,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::Broker;
-use crate::binary::{Run, command};
+use crate::binary::Run;
 use crate::groups::start_quick;
 
 /// A broker with two log directories, its store, and the topic `t`.
@@ -294,6 +294,8 @@ fn the_metadata_topic_survives_clients_growth_and_trimming() {
     it.set(TIERED);
     it.produce(0..100);
     it.wait_for_eviction();
+    let deletion = it.broker.klamm(&["topic", "delete", METADATA]);
+    assert!(deletion.err.contains("delete those topics first"), "{deletion:?}");
     it.broker.out(&["topic", "alter", METADATA, "--partitions", "7"]);
     it.produce(100..200);
     it.wait_for_eviction();
@@ -332,20 +334,38 @@ fn verify_finds_damaged_and_missing_objects() {
 }
 
 #[test]
-fn a_broker_without_a_store_says_what_to_set() {
-    let data = tempfile::tempdir().unwrap();
-    let start = [
-        "start",
-        "-l",
-        "127.0.0.1:0",
-        "-d",
-        data.path().to_str().unwrap(),
-        "-s",
+fn a_log_start_at_the_first_segment_survives_a_stop() {
+    let mut it = Tiered::start(&[TIERED[0], "local.retention.ms=1"]);
+    it.produce(0..50);
+    until("an empty local log", || it.local_segments() == [50]);
+    it.broker.out(&["topic", "delete-records", "t", "--before", "end", "--execute"]);
+    it.broker.signal("-TERM");
+    it.broker.process.wait().unwrap();
+    let checkpoint = fs::read_to_string(it.folder().with_file_name("log-start-offset-checkpoint")).unwrap();
+    assert!(checkpoint.contains("\nt 0 50\n"), "{checkpoint}");
+}
+
+#[test]
+fn retention_applies_while_the_metadata_topic_cannot_be_created() {
+    let (data, store) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let settings = [
         "remote.log.storage.system.enable=true",
+        "klamm.remote.store=folder",
+        &format!("klamm.remote.folder={}", store.path().display()),
+        "rlmm.config.remote.log.metadata.topic.replication.factor=3",
+        "log.initial.task.delay.ms=1",
+        "log.retention.check.interval.ms=30",
     ];
-    let Run { code, err, .. } = command(&start).output().unwrap().into();
-    assert!(code == 1 && err.contains("set klamm.remote.store"), "{err}");
-    let Run { code, err, .. } =
-        start_quick(data.path(), &[]).klamm(&["topic", "create", "t", "--config", TIERED[0]]);
-    assert!(code == 1 && err.contains("set remote.log.storage.system.enable=true"), "{err}");
+    let it = Tiered { broker: start_quick(data.path(), &settings), root: data };
+    it.broker.out(&["topic", "create", "t", "--config", TIERED[0]]);
+    it.produce(0..5);
+    until("retention by age", || it.first_offset() == 5);
+}
+
+#[test]
+fn a_broker_without_a_store_starts_and_refuses_tiered_topics() {
+    let data = tempfile::tempdir().unwrap();
+    let broker = start_quick(data.path(), &["remote.log.storage.system.enable=true"]);
+    let Run { code, err, .. } = broker.klamm(&["topic", "create", "t", "--config", TIERED[0]]);
+    assert!(code == 1 && err.contains("has no tiered storage"), "{err}");
 }

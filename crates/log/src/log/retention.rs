@@ -52,7 +52,7 @@ impl Log {
     pub fn delete_old_segments(&self, now_ms: i64) -> Result<DeletedSegments, StorageError> {
         let mut state = self.lock();
         let count = self.deletable(now_ms)?;
-        let result = self.delete_first(&mut state, count, now_ms);
+        let result = self.delete_first(&mut state, count, false, now_ms);
         result.map_err(|e| self.failed(e))
     }
 
@@ -65,7 +65,8 @@ impl Log {
             limit if limit >= 0 => self.size() as i64 - limit,
             _ => 0,
         };
-        let expires = config.delete && !config.is_tiered;
+        // Tiered storage applies retention to a log with remote records.
+        let expires = config.delete && !self.is_remote(start);
         let mut count = 0;
         for (number, segment) in segments.iter().enumerate() {
             let next_base = segments.get(number + 1).map(|next| next.base_offset());
@@ -121,6 +122,7 @@ impl Log {
         &self,
         state: &mut State,
         count: usize,
+        stay_remote: bool,
         now_ms: i64,
     ) -> Result<DeletedSegments, StorageError> {
         // The files of a closed log must stay as its checkpoints and its summary describe them.
@@ -133,8 +135,12 @@ impl Log {
         let (deleted, kept) = segments.split_at(count);
         let bytes = deleted.iter().map(|segment| segment.size()).sum();
         if count > 0 {
-            if !self.config.load().is_tiered {
+            if !stay_remote {
                 self.advance_log_start_locked(state, kept[0].base_offset());
+            }
+            if self.config.load().is_tiered {
+                // After a crash, the first epoch tells deleted records from remote ones.
+                self.save_epochs(true)?;
             }
             self.segments.store(Arc::new(kept.to_vec()));
         }

@@ -228,7 +228,8 @@ impl Log {
             if next > offset || !self.is_uncut(&state, seen.cuts) || !self.config.load().is_tiered {
                 return Ok(evicted);
             }
-            evicted.bytes += self.delete_first(&mut state, 1, now_ms).map_err(|e| self.failed(e))?.bytes;
+            evicted.bytes +=
+                self.delete_first(&mut state, 1, true, now_ms).map_err(|e| self.failed(e))?.bytes;
             evicted.count += 1;
             if self.gap.load(Ordering::Acquire) < next {
                 self.gap.store(NO_GAP, Ordering::Release);

@@ -131,14 +131,14 @@ pub struct Plan {
     pub copy: Option<LocalSegment>,
     /// The closed segments that a leader has not copied.
     pub copy_lag: Backlog,
-    /// The offset below which the log's records were stored by a plug-in of Apache Kafka.
-    pub unreadable_below: Option<i64>,
+    /// The first offset that is neither local nor in a readable segment, for the operator.
+    pub unlisted_offset: Option<i64>,
 }
 
 impl Plan {
     /// Whether there is nothing to do.
     pub fn is_idle(&self) -> bool {
-        *self == Self { copy_lag: self.copy_lag, unreadable_below: self.unreadable_below, ..Self::default() }
+        *self == Self { copy_lag: self.copy_lag, unlisted_offset: self.unlisted_offset, ..Self::default() }
     }
 }
 
@@ -150,7 +150,7 @@ pub fn plan(remote: &RemoteLog, local: &LocalLog, policy: &Policy, now_ms: i64) 
     let mut plan = Plan::default();
     if !policy.is_tiered {
         if leads {
-            plan_removals(&mut plan, remote, i64::MAX);
+            plan_removals(&mut plan, remote, i64::MAX, |_| false);
         }
         return plan;
     }
@@ -168,14 +168,12 @@ pub fn plan(remote: &RemoteLog, local: &LocalLog, policy: &Policy, now_ms: i64) 
     if !leads {
         return plan;
     }
-    let first_readable = first_readable(remote, local);
-    if local.log_start_offset < first_readable.min(remote.foreign_end) {
-        plan.unreadable_below = Some(first_readable);
-    } else {
-        let start = retained_from(remote, local, first_readable, policy.retention, now_ms);
-        plan.log_start_offset = Some(start).filter(|start| *start > local.log_start_offset);
-    }
-    plan_removals(&mut plan, remote, local.log_start_offset);
+    let start = retained_from(remote, local, known_start(remote, local), policy.retention, now_ms);
+    plan.log_start_offset = Some(start).filter(|start| *start > local.log_start_offset);
+    plan.unlisted_offset = unlisted(remote, local, &(start..i64::MAX));
+    // If the record that finished a copy was lost, its objects are all that is left of evicted records.
+    let may_be_last_copy = |segment: &RemoteSegment| unlisted(remote, local, &segment.offsets).is_some();
+    plan_removals(&mut plan, remote, local.log_start_offset, may_be_last_copy);
     let copied_to = copied_to.max(plan.log_start_offset.unwrap_or(0));
     let mut waiting = local.closed().iter().filter(|segment| segment.offsets.end > copied_to);
     plan.copy_lag = waiting.clone().map(|segment| segment.bytes).collect();
@@ -191,9 +189,15 @@ fn end_of(segments: &[LocalSegment], bound: i64) -> i64 {
     segments.iter().map(|segment| segment.offsets.end).rfind(|end| *end <= bound).unwrap_or(0)
 }
 
-fn plan_removals(plan: &mut Plan, remote: &RemoteLog, log_start_offset: i64) {
+fn plan_removals(
+    plan: &mut Plan,
+    remote: &RemoteLog,
+    log_start_offset: i64,
+    is_kept: impl Fn(&RemoteSegment) -> bool,
+) {
     for (segment, state) in remote.segments() {
         match state {
+            SegmentState::Copying if is_kept(segment) => {}
             SegmentState::Copying => plan.changes.push((segment.id, Transition::Abandon)),
             SegmentState::Copied if segment.offsets.end > log_start_offset => {}
             SegmentState::Copied => plan.changes.push((segment.id, Transition::Expire)),
@@ -204,10 +208,20 @@ fn plan_removals(plan: &mut Plan, remote: &RemoteLog, log_start_offset: i64) {
     plan.remove.truncate(CHANGES_MAX);
 }
 
-/// The log start is checkpointed only now and then, and an earlier leader may have moved it further.
-fn first_readable(remote: &RemoteLog, local: &LocalLog) -> i64 {
+/// Returns the log's first offset within `offsets` that is neither local nor in a readable segment.
+fn unlisted(remote: &RemoteLog, local: &LocalLog, offsets: &Range<i64>) -> Option<i64> {
+    let start = offsets.start.max(local.log_start_offset);
+    let reached = remote.spans(start, local.lineage()).last().map_or(start, |span| span.offsets.end);
+    (reached < offsets.end.min(local.local_start())).then_some(reached)
+}
+
+/// The log start is checkpointed only now and then, and an earlier leader may have moved it further. Expired
+/// segments, the first leader epoch and copiers' stamps show that it moved. Absent segments do not.
+fn known_start(remote: &RemoteLog, local: &LocalLog) -> i64 {
     let spans = || remote.spans_beyond(local.log_start_offset, local.lineage());
-    let first = spans().map(|span| span.offsets.start).fold(local.local_start(), i64::min);
+    let readable = spans().map(|span| span.offsets.start).fold(local.local_start(), i64::min);
+    let deleted = local.epochs.first().map_or(0, |(_, start)| *start).max(remote.expired_end);
+    let first = readable.min(deleted).max(local.log_start_offset);
     let whole = spans().filter(|span| span.offsets.end == span.segment.offsets.end);
     whole.map(|span| span.segment.stamp.log_start_offset).fold(first, i64::max).min(local.high_watermark)
 }

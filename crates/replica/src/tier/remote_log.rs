@@ -139,7 +139,8 @@ pub struct RemoteLog {
     segments: BTreeMap<(i64, Uuid), Entry>,
     ends: BTreeMap<Uuid, i64>,
     abandoned: VecDeque<Uuid>,
-    expired_end: i64,
+    /// The largest end of a segment that expired.
+    pub(super) expired_end: i64,
 }
 
 #[derive(Debug)]

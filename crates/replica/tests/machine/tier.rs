@@ -163,7 +163,16 @@ fn records_of_a_kafka_plug_in_are_not_given_up() {
     let mut topic = Topic::default();
     topic.write(&RemoteLogRecord::RemoteLogSegmentMetadata(record));
     let plan = topic.plan(&leader(&[100, 110], &[(0, 0)]), EAGER);
-    assert!(plan.is_idle() && plan.unreadable_below == Some(100), "{plan:?}");
+    assert!(plan.is_idle() && plan.unlisted_offset == Some(0), "{plan:?}");
+}
+
+#[test]
+fn lost_metadata_moves_no_log_start_and_removes_nothing() {
+    let (mut topic, log) = (Topic::default(), leader(&[200, 210], &[(0, 0)]));
+    assert_eq!(topic.plan(&log, EAGER), Plan { unlisted_offset: Some(0), ..Plan::default() });
+    topic.segment(0..100, &[(0, 0)], &[Finish]);
+    topic.segment(100..200, &[(0, 100)], &[]);
+    assert_eq!(topic.plan(&log, EAGER), Plan { unlisted_offset: Some(100), ..Plan::default() });
 }
 
 #[test]

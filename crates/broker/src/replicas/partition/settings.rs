@@ -10,6 +10,7 @@ use klamm_metadata::MetadataImage;
 use klamm_metadata::configs::ConfigResource;
 use klamm_metadata::mirror_state::MirrorState;
 use klamm_records::{Codec, Compression, DecompressLimits, ProduceRules, TimestampType};
+use klamm_replica::tier::METADATA_TOPIC;
 
 use crate::controller::config_rules::values;
 use crate::coordinators::internal_topics::is_internal;
@@ -45,7 +46,12 @@ impl PartitionSettings {
         let overrides = overrides.map(|settings| values(settings.iter())).unwrap_or_default();
         let (mut config, refused) = TopicConfig::defaults(layers).with_valid_overrides(&overrides);
         // Brokers replay their own topics from the local disk.
-        config.remote_storage_enable &= !is_internal(topic) && topic != klamm_replica::tier::METADATA_TOPIC;
+        config.remote_storage_enable &= !is_internal(topic) && topic != METADATA_TOPIC;
+        if topic == METADATA_TOPIC {
+            // Segments are evicted on the strength of its records, whoever created the topic.
+            config.retention_ms = klamm_config::RemoteConfig::new(layers).metadata_retention_ms;
+            (config.retention_bytes, config.flush_messages, config.cleanup_policy.compact) = (-1, 1, false);
+        }
         (Self { mirror: MirrorState::of(image, topic), ..Self::new(config, broker) }, refused)
     }
 
