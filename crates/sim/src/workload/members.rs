@@ -90,7 +90,8 @@ impl<'w> Member<'w> {
     fn join(workload: &'w Workload, group: &'static str) -> Option<Self> {
         let Workload { checks, trace, dice, .. } = workload;
         let name = workload.name(group);
-        let is_classic = workload.suite == Suite::Records || group == MIGRATING_GROUP && dice.percent(50);
+        let is_classic = matches!(workload.suite, Suite::Records | Suite::Tiered)
+            || group == MIGRATING_GROUP && dice.percent(50);
         let mut settings = settings(workload, group, is_classic);
         settings.extend([
             ("enable.auto.commit", *dice.pick(&["true", "false"])),
