@@ -19,6 +19,8 @@ pub(crate) fn start(verbose: u8) {
     let log = tracing_subscriber::fmt()
         .with_env_filter(from_environment.unwrap_or_else(|| with_audit(level)))
         .with_writer(io::stderr)
+        // Reporting a failed write would panic, and end the task that logs, once standard error is closed.
+        .log_internal_errors(false)
         .with_ansi(io::stderr().is_terminal())
         .with_target(verbose > 1)
         .with_filter_reloading();
