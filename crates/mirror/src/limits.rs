@@ -20,7 +20,7 @@ pub(crate) const SYNC_PAUSE: Duration = Duration::from_millis(50);
 pub(crate) const LAST_SYNCS_TIMEOUT: Duration = Duration::from_secs(2);
 /// Gaps in the source's offsets are compared with its log start this often.
 pub(crate) const GAP_INTERVAL: Duration = Duration::from_secs(1);
-/// Requests in flight when each group or partition needs its own.
+/// Requests in flight when each group needs its own.
 pub(crate) const LOOKUPS_MAX: usize = 32;
 /// Topics in one request about settings or ACLs.
 pub(crate) const TOPICS_PER_REQUEST: usize = 100;

@@ -1,20 +1,20 @@
 //! What Connect offers to source connectors and their tasks.
 
 use std::future::Future;
-use std::pin::Pin;
 use std::sync::Arc;
 
+use futures_util::future::{BoxFuture, try_join_all};
 use parking_lot::Mutex;
 
 use crate::Error;
 use crate::connector_events::ConnectorEvents;
 use crate::data::Map;
 
-type Lookup = dyn Fn(Map) -> Pin<Box<dyn Future<Output = Result<Option<Map>, Error>> + Send>> + Send + Sync;
+type Lookup = dyn Fn(Vec<Map>) -> BoxFuture<'static, Result<Vec<Option<Map>>, Error>> + Send + Sync;
 
 /// Reads the stored source offsets of a connector.
 #[derive(Clone)]
-pub struct OffsetReader(Arc<Lookup>);
+pub struct OffsetReader(pub(crate) Arc<Lookup>);
 
 impl OffsetReader {
     /// Offsets from wherever this function has them.
@@ -22,7 +22,7 @@ impl OffsetReader {
     where
         F: Future<Output = Result<Option<Map>, Error>> + Send + 'static,
     {
-        Self(Arc::new(move |partition| Box::pin(lookup(partition))))
+        Self(Arc::new(move |partitions| Box::pin(try_join_all(partitions.into_iter().map(&lookup)))))
     }
 
     /// These offsets and no others, for tests of connectors.
@@ -37,7 +37,7 @@ impl OffsetReader {
 
     /// Where to go on in this part of the source; `None` if it was never read.
     pub async fn offset(&self, partition: &Map) -> Result<Option<Map>, Error> {
-        (self.0)(partition.clone()).await
+        Ok((self.0)(vec![partition.clone()]).await?.pop().flatten())
     }
 }
 
@@ -101,6 +101,11 @@ impl SourceTaskContext {
     /// Where to go on in this part of the source; `None` if it was never read.
     pub async fn offset(&self, partition: &Map) -> Result<Option<Map>, Error> {
         self.offsets.offset(partition).await
+    }
+
+    /// Returns the offsets of many parts, in their order. It asks the cluster only once.
+    pub async fn offsets(&self, partitions: Vec<Map>) -> Result<Vec<Option<Map>>, Error> {
+        (self.offsets.0)(partitions).await
     }
 
     /// Says where transactions end. Only with exactly-once delivery and `transaction.boundary=connector`.

@@ -172,18 +172,19 @@ impl ConnectorOffsets {
 
     pub(crate) fn reader(&self) -> OffsetReader {
         let offsets = self.clone();
-        OffsetReader::new(move |partition| offsets.clone().get(partition))
+        OffsetReader(Arc::new(move |partitions| Box::pin(offsets.clone().get(partitions))))
     }
 
-    async fn get(self, partition: Map) -> Result<Option<Map>, Error> {
-        let id = identity(&self.connector, &map_to_json(partition));
-        for store in self.stores() {
+    async fn get(self, partitions: Vec<Map>) -> Result<Vec<Option<Map>>, Error> {
+        let stores = self.stores();
+        for store in &stores {
             store.refresh().await?;
-            if let Some((_, offset)) = store.table.lock().0.get(&id) {
-                return Ok(json_to_map(offset.clone()));
-            }
         }
-        Ok(None)
+        let find = |partition| {
+            let id = identity(&self.connector, &map_to_json(partition));
+            json_to_map(stores.iter().find_map(|store| store.table.lock().0.get(&id).cloned())?.1)
+        };
+        Ok(partitions.into_iter().map(find).collect())
     }
 
     pub(crate) async fn all(&self) -> Result<Vec<SourceOffset>, Error> {

@@ -5,7 +5,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use futures_util::future::try_join_all;
 use klamm_client::{AutoOffsetReset, ConsumeError, Consumer, Event, Records, StartAt, TopicPartition};
 use klamm_connect::config::Config;
 use klamm_connect::data::Map;
@@ -17,7 +16,7 @@ use tokio::time::{Instant, sleep_until};
 use super::gaps::Gaps;
 use super::syncs::{SyncSchedule, SyncWriter};
 use super::{ASSIGNED, TASK_BANDWIDTH};
-use crate::limits::{LOOKUPS_MAX, POLL_BYTES, RETRY_PAUSE};
+use crate::limits::{POLL_BYTES, RETRY_PAUSE};
 use crate::metrics::{Metric, Summary, TaskMetrics};
 use crate::source_offsets::source_partition;
 use crate::{Bandwidth, Flow, OffsetPair, SOURCE_CONNECTOR, Side};
@@ -58,12 +57,7 @@ impl SourceTask for CopyTask {
             settings.fetch_max_bytes =
                 limit.div_ceil(FETCHES_PER_SECOND).min(settings.fetch_max_bytes as u64) as i32;
         }
-        let mut partitions = BTreeMap::new();
-        for chunk in config.get::<Vec<String>>(ASSIGNED)?.chunks(LOOKUPS_MAX) {
-            let loading: Vec<_> =
-                chunk.iter().map(|name| load(&flow, &context, name, settings.auto_offset_reset)).collect();
-            partitions.extend(try_join_all(loading).await?);
-        }
+        let partitions = load(&flow, &context, settings.auto_offset_reset).await?;
         let task = Self {
             poll_bytes: POLL_BYTES.min(settings.fetch_max_bytes as usize),
             consumer: Consumer::new(settings).context("the consumer of the source")?,
@@ -194,33 +188,33 @@ impl CopyTask {
     }
 }
 
-/// Looks up where to go on in the partition `topic-index`.
+/// Looks up where to go on in each assigned partition.
 async fn load(
     flow: &Flow,
     context: &SourceTaskContext,
-    name: &str,
     reset: AutoOffsetReset,
-) -> Result<(TopicPartition, Partition), Error> {
+) -> Result<BTreeMap<TopicPartition, Partition>, Error> {
+    let names =
+        flow.config.get::<Vec<String>>(ASSIGNED)?.into_iter().map(parse).collect::<Result<Vec<_>, _>>()?;
+    let keys: Vec<_> = names.iter().map(|name| source_partition("cluster", &flow.source, name)).collect();
+    let stored = context.offsets(keys.clone()).await?;
+    let (mut all, lag_max) = (BTreeMap::new(), flow.config.get("offset.lag.max")?);
+    for ((name, source_partition), stored) in names.into_iter().zip(keys).zip(stored) {
+        let start = match (stored.and_then(|it| it.get("offset")?.as_i64()), reset) {
+            (Some(last @ 0..), _) => StartAt::Offset(last.saturating_add(1)),
+            (_, AutoOffsetReset::Latest) => StartAt::Latest,
+            (_, AutoOffsetReset::ByDuration { ms }) => StartAt::Timestamp((now_ms() - ms).max(0)),
+            (_, AutoOffsetReset::Earliest | AutoOffsetReset::None) => StartAt::Earliest,
+        };
+        let remote = TopicPartition::new(flow.remote_topic(&name.topic), name.partition);
+        all.insert(name, Partition { remote, source_partition, start, schedule: SyncSchedule::new(lag_max) });
+    }
+    Ok(all)
+}
+
+fn parse(name: String) -> Result<TopicPartition, Error> {
     let parsed = name
         .rsplit_once('-')
         .and_then(|(topic, index)| Some(TopicPartition::new(topic, index.parse().ok()?)));
-    let name = parsed.ok_or_else(|| Error::invalid_value(ASSIGNED, name, "write TOPIC-PARTITION"))?;
-    let source_partition = source_partition("cluster", &flow.source, &name);
-    let stored = context.offset(&source_partition).await?.and_then(|it| it.get("offset")?.as_i64());
-    let start = match (stored, reset) {
-        (Some(last @ 0..), _) => StartAt::Offset(last.saturating_add(1)),
-        (_, AutoOffsetReset::Latest) => StartAt::Latest,
-        (_, AutoOffsetReset::ByDuration { ms }) => StartAt::Timestamp((now_ms() - ms).max(0)),
-        (_, AutoOffsetReset::Earliest | AutoOffsetReset::None) => StartAt::Earliest,
-    };
-    let remote = TopicPartition::new(flow.remote_topic(&name.topic), name.partition);
-    Ok((
-        name,
-        Partition {
-            remote,
-            source_partition,
-            start,
-            schedule: SyncSchedule::new(flow.config.get("offset.lag.max")?),
-        },
-    ))
+    parsed.ok_or_else(|| Error::invalid_value(ASSIGNED, &name, "write TOPIC-PARTITION"))
 }
