@@ -26,6 +26,7 @@ pub(crate) const CHECKS: &[Check] = &[
         there_and_back(stage, own(stage)?, &Software::Kafka, End::Kill)
     }),
     check("formatted-by-storage-tool", formatted),
+    check("many-partitions", many_partitions),
     check("dump-log-segments", dump_log::dump_log_segments),
 ];
 
@@ -96,6 +97,20 @@ fn formatted(stage: &Stage<'_>) -> Verdict {
     expect(written["cluster"] == nodes::CLUSTER_ID, nodes::CLUSTER_ID, || written["cluster"].to_string())?;
     let again = serve(stage, own(stage)?, &folder, End::Stop, dump)?;
     expect_same("the same after a restart", &written, &again)
+}
+
+/// Klamm starts from its log summaries, Kafka starts beside them, and Klamm then has to ignore them.
+fn many_partitions(stage: &Stage<'_>) -> Verdict {
+    if !stage.is_full {
+        return Err(Fault::Skipped("it runs only with --full".to_owned()));
+    }
+    let (folder, own) = (NodeFolder::create(stage.scratch().join("node"), &[])?, own(stage)?);
+    for (round, software) in [own, own, &Software::Kafka, own].into_iter().enumerate() {
+        serve(stage, software, &folder, End::Stop, |stage, bootstrap| {
+            python::run(stage, "many.py", include_str!("many.py"), &[bootstrap, "1", &round.to_string()])
+        })?;
+    }
+    Ok(())
 }
 
 /// Runs a node there for as long as `work` takes.
