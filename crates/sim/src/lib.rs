@@ -14,6 +14,7 @@ mod cluster;
 mod disk;
 mod focus;
 mod machine;
+mod mirrors;
 mod network;
 mod panics;
 pub mod plants;

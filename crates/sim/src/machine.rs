@@ -73,8 +73,13 @@ impl Machine {
     /// # Errors
     /// Why that is not possible.
     pub(crate) fn format(&self, controllers: InitialControllers) -> Result<(), String> {
+        self.format_as("simulated-cluster-0001", controllers)
+    }
+
+    /// The same for one of several clusters.
+    pub(crate) fn format_as(&self, cluster_id: &str, controllers: InitialControllers) -> Result<(), String> {
         let options = FormatOptions {
-            cluster_id: "simulated-cluster-0001".to_owned(),
+            cluster_id: cluster_id.to_owned(),
             controllers,
             release_version: None,
             features: BTreeMap::new(),

@@ -75,6 +75,9 @@ pub fn simulate(scenario: &Scenario) -> Outcome {
     let mut builder = tokio::runtime::Builder::new_current_thread();
     let runtime =
         builder.enable_time().start_paused(true).build().expect("a runtime without I/O needs nothing");
+    if scenario.suite == Suite::Mirrors {
+        return LocalSet::new().block_on(&runtime, Box::pin(crate::mirrors::simulate(scenario)));
+    }
     LocalSet::new().block_on(&runtime, async { Run::new(scenario).whole().await })
 }
 
@@ -326,7 +329,7 @@ async fn look(checks: Checks) {
     }
 }
 
-fn machine(seed: u64, node: usize, workload: &Workload, plants: &Plants) -> Machine {
+pub(crate) fn machine(seed: u64, node: usize, workload: &Workload, plants: &Plants) -> Machine {
     let Workload { layout, net, trace, store, .. } = workload;
     let dice = Dice::new(seed, &format!("machine {node}"));
     let mut settings = layout.settings(node, layout.is_durable && !plants.ignores_flushing());

@@ -165,7 +165,7 @@ pub(crate) fn broker_address(node: usize) -> String {
     format!("{}:9092", host(node))
 }
 
-fn controller_address(node: usize) -> String {
+pub(crate) fn controller_address(node: usize) -> String {
     format!("{}:{CONTROLLER_PORT}", host(node))
 }
 

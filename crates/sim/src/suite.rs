@@ -18,10 +18,12 @@ pub enum Suite {
     /// The clients of `transactions` on tiered topics.
     #[value(alias = "tieredtransactions")]
     TieredTransactions,
+    /// Two clusters, exact mirrors between them, and fail-overs.
+    Mirrors,
 }
 
 impl Suite {
-    /// All suites.
+    /// The suites that take turns.
     pub const ALL: [Self; 7] = [
         Self::Records,
         Self::Transactions,

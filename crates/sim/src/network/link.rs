@@ -129,7 +129,7 @@ impl AsyncRead for End {
 impl AsyncWrite for End {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let mut link = self.link.lock();
-        let Link { id, names, pipes, is_reset, is_deaf, .. } = &mut *link;
+        let Link { id, names, parties, pipes, is_reset, is_deaf } = &mut *link;
         if *is_reset || pipes[1 - self.side].is_closed {
             return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
         }
@@ -154,7 +154,7 @@ impl AsyncWrite for End {
             } else {
                 1 + state.dice.below(rest.len() as u64) as usize
             };
-            let at = pipe.last_at.max(Instant::now() + Duration::from_millis(state.delay_ms()));
+            let at = pipe.last_at.max(state.arrival(&names[0], parties[1], length));
             pipe.last_at = at;
             pipe.segments.push_back((at, rest[..length].to_vec()));
             pipe.bytes += length;

@@ -6,6 +6,7 @@
 
 mod link;
 mod tap;
+mod wide_area;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::future::poll_fn;
@@ -17,6 +18,7 @@ use std::time::Duration;
 
 use klamm_net::{Accepted, BoxFuture, Listener, Network, Stream};
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use crate::process::Process;
 use crate::random::Dice;
@@ -24,6 +26,8 @@ use crate::shape::name;
 use crate::trace::Trace;
 use link::{End, Link};
 pub(crate) use tap::{Call, Tap};
+pub(crate) use wide_area::MIRROR;
+use wide_area::WideArea;
 
 /// Who takes part in the network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -53,6 +57,7 @@ struct State {
     blocked: BTreeSet<(Party, Party)>,
     /// Single clients that are blocked in both directions, by name.
     cut_off: BTreeSet<String>,
+    wide_area: Option<WideArea>,
 }
 
 /// How the network behaves now.
@@ -102,6 +107,7 @@ impl Net {
             weather,
             blocked: BTreeSet::new(),
             cut_off: BTreeSet::new(),
+            wide_area: None,
         })))
     }
 
@@ -218,6 +224,13 @@ impl State {
         } else {
             self.dice.below(2)
         }
+    }
+
+    /// Returns when a segment of a connection arrives, unless those before it are later.
+    fn arrival(&mut self, dialler: &str, server: Party, bytes: usize) -> Instant {
+        let distant =
+            self.wide_area.as_mut().and_then(|link| link.arrival(&self.dice, dialler, server, bytes));
+        distant.unwrap_or_else(Instant::now) + Duration::from_millis(self.delay_ms())
     }
 
     fn holds_back(&self, dialler: &str, way: (Party, Party)) -> bool {

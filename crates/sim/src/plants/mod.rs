@@ -6,6 +6,7 @@
 
 mod disk;
 mod groups;
+mod mirrors;
 mod rewrite;
 mod store;
 mod table;

@@ -128,6 +128,16 @@ plants! {
         "a record is delivered more often than its group allows";
     ShareStateLost, "share-state-lost", Shares, Three, Failover,
         "a new leader loads a share partition without its acknowledgements";
+    MirrorSkips, "mirror-skips", Mirrors, One, Mixed,
+        "a mirror leaves out a batch";
+    OffsetBeyondCopy, "offset-beyond-copy", Mirrors, One, Mixed,
+        "a mirror commits a group's offset beyond the end of the copy";
+    ProducersNotReset, "producers-not-reset", Mirrors, One, Mixed,
+        "a promotion keeps the source's producer state, so new records pass for duplicates";
+    TransactionLeftOpen, "transaction-left-open", Mirrors, One, Mixed,
+        "a promotion does not abort the source's open transactions";
+    DivergedTailKept, "diverged-tail-kept", Mirrors, One, Mixed,
+        "the old source becomes a copy and keeps its diverged tail";
     TaskActiveTwice, "task-active-twice", Streams, One, Mixed,
         "a task is active on two members of one epoch";
     FencedInstanceCommits, "fenced-instance-commits", Streams, One, Mixed,

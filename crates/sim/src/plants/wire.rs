@@ -22,6 +22,7 @@ impl Plants {
     pub(crate) fn on_request(&self, key: ApiKey, version: i16, is_from_node: bool, body: &mut Vec<u8>) {
         self.on_transaction_request(key, version, body);
         self.on_group_request(key, version, body);
+        self.on_mirror_request(key, version, body);
         if is_from_node {
             self.on_request_of_node(key, version, body);
         }
@@ -141,6 +142,7 @@ impl Plants {
         self.on_response_in_cluster(call, body);
         self.on_transaction_response(call, body);
         self.on_group_response(call, body);
+        self.on_mirror_response(call, body);
         if call.key == ApiKey::SyncGroup && self.is(Plant::TwoOwners) {
             self.give_first_assignment(call, body);
         }

@@ -118,6 +118,8 @@ fn clients(suite: Suite) -> &'static [Kind] {
             Member(MIGRATING_GROUP),
             Operator,
         ],
+        // It has clients of its own.
+        Suite::Mirrors => &[],
         Suite::Shares => &[Producer(0), Sharer, Sharer, Sharer, Operator],
         Suite::Streams => &[A, Instance, Instance, Instance, CommittedReader, Operator],
     }

@@ -18,7 +18,7 @@ impl Workload {
         let admin = Admin::open(self).ok_or("no client")?;
         admin::create_topics(self, &admin).await?;
         match self.suite {
-            Suite::Records | Suite::Tiered | Suite::Groups => return Ok(()),
+            Suite::Records | Suite::Tiered | Suite::Groups | Suite::Mirrors => return Ok(()),
             Suite::Transactions | Suite::TieredTransactions => writers::prepare(self, &admin).await?,
             Suite::Shares => sharers::prepare(self, &admin).await?,
             Suite::Streams => streams::prepare(self, &admin).await?,
@@ -31,7 +31,7 @@ impl Workload {
     /// Lets new clients finish the work of those that have ended.
     pub(crate) async fn catch_up(&self) -> Result<(), String> {
         match self.suite {
-            Suite::Records | Suite::Tiered | Suite::Shares => Ok(()),
+            Suite::Records | Suite::Tiered | Suite::Shares | Suite::Mirrors => Ok(()),
             Suite::Groups => members::converge(self).await,
             Suite::Transactions | Suite::TieredTransactions | Suite::Streams => tokio::select! {
                 biased;
