@@ -15,7 +15,7 @@ Examples:
   klamm-chaos --cycles 20 --node-command './kafka broker'      another implementation; its folders are formatted by klamm";
 
 /// Kill, pause and cut off real nodes under load, then check what clients were told
-#[derive(Debug, Parser)]
+#[derive(Clone, Debug, Parser)]
 #[command(name = "klamm-chaos", after_help = EXAMPLES, max_term_width = 110)]
 pub(crate) struct Arguments {
     /// How many nodes, each broker and controller
@@ -54,6 +54,10 @@ pub(crate) struct Arguments {
     /// Instead of faults, take the cluster from plaintext to TLS, SCRAM and ACLs by rolling restarts
     #[arg(long, conflicts_with_all = ["faults", "cycles", "foreign_clients", "streams"])]
     pub(crate) secure: bool,
+
+    /// Instead of faults, kill a whole cluster in each cycle, and move foreign consumers to its mirror
+    #[arg(long, value_name = "MIRROR", conflicts_with_all = ["faults", "secure", "foreign_clients", "streams"])]
+    pub(crate) fail_over: Option<crate::fail_over::Mode>,
 
     /// Keep the voters in the nodes' files instead of the metadata log
     #[arg(long)]

@@ -127,7 +127,13 @@ impl Cluster {
         Ok(died)
     }
 
-    fn start_all(&mut self) -> Result<()> {
+    /// Stops all nodes before it kills the first, so that none outlives another.
+    pub(crate) fn kill_all(&mut self) -> Result<()> {
+        self.nodes.iter().try_for_each(Node::pause)?;
+        self.nodes.iter_mut().try_for_each(Node::kill)
+    }
+
+    pub(crate) fn start_all(&mut self) -> Result<()> {
         self.nodes.iter_mut().try_for_each(Node::start)?;
         let pids = self.nodes.iter().filter_map(|node| Some((node.id, node.pid()?))).collect();
         self.wires.set_pids(pids);

@@ -27,10 +27,11 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<bool> {
             folder.display()
         );
     }
-    let outcome = match arguments.streams {
+    let outcome = match (arguments.streams, arguments.fail_over) {
         _ if arguments.secure => securing::run(arguments, &folder).await,
-        Some(seconds) => crate::streams::run(arguments, seed, &folder, seconds).await,
-        None => run_in(arguments, seed, &folder).await,
+        (_, Some(mode)) => crate::fail_over::run(arguments, mode, seed, &folder).await,
+        (Some(seconds), _) => crate::streams::run(arguments, seed, &folder, seconds).await,
+        (None, None) => run_in(arguments, seed, &folder).await,
     };
     if arguments.keep || !matches!(outcome, Ok(true)) {
         let kept: PathBuf = temporary.keep();

@@ -15,6 +15,7 @@ mod check;
 mod cluster;
 mod cycle;
 mod draw;
+mod fail_over;
 mod failure;
 mod foreign_clients;
 mod history;

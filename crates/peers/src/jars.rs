@@ -79,7 +79,7 @@ pub fn fetch(peers: &Path, jars: &Jars) -> Result<PathBuf, String> {
 }
 
 /// Returns the command of a Java program that uses [`Jars::TOOLS`]. It is compiled when its source is new.
-pub(crate) fn program(class: &str, source: &str, options: &[&str]) -> Result<Command, String> {
+pub fn program(class: &str, source: &str, options: &[&str]) -> Result<Command, String> {
     let peers = crate::folder();
     let (jars, classes) = (fetch(&peers, &Jars::TOOLS)?, peers.join("classes").join(class));
     let (file, compiled) = (classes.join(format!("{class}.java")), classes.join("compiled"));
