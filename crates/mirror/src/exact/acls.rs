@@ -1,16 +1,18 @@
 //! Copies the ACLs that name a mirrored topic or group literally.
 //!
 //! Rights to write are copied too, because the role keeps a copy read-only and producers need them after a
-//! promotion. Prefixes and `*` are not: they would also open the target's own topics.
+//! promotion. Rights by prefix or `*` are not: they would also open the target's own topics. Denials of
+//! that kind are copied as literal ones, and first, so that nobody gains a right.
 
 use std::convert::Infallible;
 use std::future::pending;
 
-use klamm_client::{Acl, AclFilter, AclResourceType, AdminError, ErrorCode, PatternFilter, PatternType};
+use klamm_client::{Acl, AclFilter, AclResourceType, AdminError, ErrorCode, PatternType, Permission};
 use klamm_connect::{Context, Error};
 use tokio::time::sleep;
 
 use super::Mirror;
+use super::limits::ACLS_MAX;
 use super::site::Site;
 
 impl Mirror {
@@ -23,8 +25,7 @@ impl Mirror {
     }
 
     pub(super) async fn copy_acls(&self) -> Result<(), Error> {
-        let (Some(mut acls), Some(present)) =
-            (literal_acls(&self.source).await?, literal_acls(&self.target).await?)
+        let (Some(acls), Some(present)) = (all_acls(&self.source).await?, all_acls(&self.target).await?)
         else {
             return Ok(());
         };
@@ -35,26 +36,43 @@ impl Mirror {
         groups.retain(|group| {
             self.flow.groups.allows(&group.name) && group.offsets.keys().any(|it| is_copied(&it.topic))
         });
-        acls.retain(|acl| match acl.resource_type {
-            AclResourceType::Topic => is_copied(&acl.resource_name),
-            AclResourceType::Group => {
-                &*acl.resource_name != "*" && groups.iter().any(|group| *group.name == *acl.resource_name)
-            }
-            _ => false,
-        });
-        acls.retain(|acl| !present.contains(acl));
-        if acls.is_empty() {
-            return Ok(());
+        let topics = topics.iter().map(|name| (AclResourceType::Topic, *name));
+        let groups =
+            groups.iter().filter(|it| it.name != "*").map(|it| (AclResourceType::Group, it.name.as_str()));
+        let wanted = topics
+            .chain(groups)
+            .flat_map(|(kind, name)| acls.iter().filter_map(move |acl| narrowed(acl, kind, name)));
+        let (denied, allowed): (Vec<_>, Vec<_>) =
+            wanted.filter(|acl| !present.contains(acl)).partition(|acl| acl.permission == Permission::Deny);
+        for acls in denied.chunks(ACLS_MAX).chain(allowed.chunks(ACLS_MAX)) {
+            let created = self.target.admin.create_acls(acls).await.context(self.target.name())?;
+            created.into_iter().try_for_each(|(_, outcome)| outcome).context(self.target.name())?;
         }
-        let created = self.target.admin.create_acls(&acls).await.context(self.target.name())?;
-        created.into_iter().try_for_each(|(_, outcome)| outcome).context(self.target.name())
+        Ok(())
     }
 }
 
+/// Returns an ACL as a literal one for this resource, if it is to be copied for it.
+fn narrowed(acl: &Acl, kind: AclResourceType, name: &str) -> Option<Acl> {
+    let (pattern, denies) = (&*acl.resource_name, acl.permission == Permission::Deny);
+    let applies = match acl.pattern_type == PatternType::Literal {
+        true => pattern == name || denies && pattern == "*",
+        false => denies && name.starts_with(pattern),
+    };
+    (acl.resource_type == kind && applies).then(|| {
+        Acl::new(
+            acl.permission,
+            acl.principal.clone(),
+            &acl.host,
+            acl.operation,
+            (kind, PatternType::Literal, name),
+        )
+    })
+}
+
 /// `None` if the cluster has no authorizer.
-async fn literal_acls(site: &Site) -> Result<Option<Vec<Acl>>, Error> {
-    let filter = AclFilter { pattern: PatternFilter::Only(PatternType::Literal), ..AclFilter::default() };
-    match site.admin.describe_acls(&filter).await {
+async fn all_acls(site: &Site) -> Result<Option<Vec<Acl>>, Error> {
+    match site.admin.describe_acls(&AclFilter::default()).await {
         Err(AdminError::Refused { refusal, .. }) if refusal.code == ErrorCode::SECURITY_DISABLED => Ok(None),
         described => described.map(Some).context(site.name()),
     }

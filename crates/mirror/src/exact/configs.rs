@@ -15,6 +15,7 @@ use super::Mirror;
 use super::fence::{FENCE, has_fence};
 use super::plan::{Step, Surveys};
 use super::site::{Site, TopicView, set, unset};
+use super::topics::Removals;
 
 /// DescribeConfigs' codes for a topic, and for a value that a topic sets itself.
 const TOPIC_RESOURCE: i8 = 2;
@@ -78,11 +79,23 @@ pub(super) async fn describe_one(site: &Site, topic: &str) -> Result<Configs, Er
     describe(site, None, &[topic], None).await?.remove(topic).ok_or_else(|| site.silent())?
 }
 
+/// Whether these settings may remove records that a copy keeps now.
+fn keeps_less(wanted: &BTreeMap<String, String>, copy: &Configs) -> bool {
+    let both = |name: &str| wanted.get(name).zip(copy.get(name).map(|config| &config.value));
+    // A negative limit is none.
+    let limit = |text: &str| text.parse().unwrap_or(u64::MAX);
+    both("cleanup.policy").is_some_and(|(new, old)| new != old)
+        || ["retention.ms", "retention.bytes"]
+            .into_iter()
+            .filter_map(both)
+            .any(|(new, old)| limit(new) < limit(old))
+}
+
 impl Mirror {
     pub(super) async fn follow_configs(&self) -> Infallible {
         let Some(interval) = self.settings.configs_interval else { return pending().await };
         loop {
-            let copied = async { self.copy_configs(&self.surveys().await?).await };
+            let copied = async { self.copy_configs(&self.surveys().await?, Removals::Followed).await };
             self.progress.note("copying topic settings", copied.await);
             sleep(interval).await;
         }
@@ -94,7 +107,7 @@ impl Mirror {
         steps.filter(|(_, step)| matches!(step, Step::Copy(_))).map(|(name, _)| name).collect()
     }
 
-    pub(super) async fn copy_configs(&self, surveys: &Surveys) -> Result<(), Error> {
+    pub(super) async fn copy_configs(&self, surveys: &Surveys, removals: Removals) -> Result<(), Error> {
         let topics = self.copied_topics(surveys);
         let sources = describe(&self.source, None, &topics, None).await?;
         let copies = describe(&self.target, None, &topics, None).await?;
@@ -102,6 +115,12 @@ impl Mirror {
         for (topic, source) in &sources {
             let (Ok(source), Some(Ok(copy))) = (source, copies.get(topic)) else { continue };
             let wanted = self.wanted_configs(source);
+            if removals == Removals::Ignored && keeps_less(&wanted, copy) {
+                outcome = Err(Error::new(format!(
+                    "the latest settings of topic {topic} are not copied, because they would delete records"
+                )));
+                continue;
+            }
             let is_set =
                 |name: &str, value: &str| copy.get(name).is_some_and(|it| it.is_own && it.value == value);
             let new = wanted

@@ -29,22 +29,37 @@ impl Mirror {
         timeout: Duration,
         problems: &mut Vec<String>,
     ) -> Result<Surveys, Error> {
+        let copies = self.in_role(&surveys.target, MirrorRole::Copy);
+        for pair in copies.filter_map(|copy| surveys.pair(copy)) {
+            if let Some(other) = pair.other_writer() {
+                return Err(Error::new(format!(
+                    "topic {} takes its writes in cluster {other}, which this flow cannot fence",
+                    pair.copy.name()
+                )));
+            }
+        }
         let draining = async {
             let (_, ends) = retry(timeout, async || self.source_ends(false).await).await?;
             retry(timeout, async || self.has_reached(&ends)).await?;
             if self.settings.configs_interval.is_some() {
-                problems.extend(self.copy_configs(surveys).await.err().map(|error| error.to_string()));
+                problems.extend(
+                    self.copy_configs(surveys, Removals::Ignored).await.err().map(|error| error.to_string()),
+                );
             }
             if self.settings.acls_interval.is_some() {
                 problems.extend(
                     self.copy_acls().await.err().map(|error| format!("ACLs are not copied: {error}")),
                 );
             }
-            let fenced = retry(timeout, async || {
-                self.fence_all().await?;
-                let (surveys, ends) = self.source_ends(true).await?;
-                self.has_reached(&ends).map(|()| surveys)
-            });
+            // The ends are read once: producers that try again add markers for as long as they run.
+            let fenced = async {
+                let fence = async || {
+                    self.fence_all().await?;
+                    self.source_ends(true).await
+                };
+                let (surveys, ends) = retry(timeout, fence).await?;
+                retry(timeout, async || self.has_reached(&ends)).await.map(|()| surveys)
+            };
             fenced
                 .await
                 .context(format!("{} may be fenced, but is not copied to its end", self.source.name()))
@@ -114,17 +129,16 @@ impl Mirror {
         let (site, surveys) = (&self.source, self.surveys().await?);
         let pairs = self.ready_pairs(&surveys)?;
         let places: Vec<_> = pairs.iter().flat_map(|pair| pair.source.places()).collect();
-        let mut stable = BTreeMap::new();
         if are_final {
             if let Some(pair) = pairs.iter().find(|pair| pair.source.takes_writes()) {
                 return Err(Error::new(format!("topic {} still takes writes", pair.source.name())));
             }
             let with_role: Vec<_> = places.iter().filter(|place| place.mirror_epoch > 0).cloned().collect();
             site.probe_all(&with_role).await?;
-            stable = all_of(site.bounds(&places, Bound::LastStable).await)?;
         }
         let ends = all_of(site.bounds(&places, Bound::HighWatermark).await)?;
-        match stable.iter().find(|(name, offset)| ends.get(name) != Some(offset)) {
+        let stable = all_of(site.bounds(if are_final { &places } else { &[] }, Bound::LastStable).await)?;
+        match stable.iter().find(|(name, offset)| ends.get(name) > Some(offset)) {
             Some((name, offset)) => {
                 Err(Error::new(format!("{name} has an open transaction at offset {offset}")))
             }

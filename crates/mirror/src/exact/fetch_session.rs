@@ -17,6 +17,7 @@ use super::batches::{self, Run};
 use super::limits::{FETCH_BYTES_MAX, FETCH_BYTES_MIN, FETCH_TIME_MAX, FETCH_WAIT_MS};
 use super::progress::{Copied, Route};
 use super::requests::fetch_topics;
+use super::topics::Removals;
 
 /// The place of one partition in a session.
 pub(super) struct Cursor<'r> {
@@ -47,11 +48,12 @@ pub(super) struct FetchSession<'r> {
     /// The cursor that a full fetch begins with, so that no partition starves.
     first: usize,
     fetch_bytes: i32,
+    removals: Removals,
 }
 
 impl<'r> FetchSession<'r> {
     /// Begins a session that replaces the broker's session `old_id`.
-    pub(super) fn new(cursors: Vec<Cursor<'r>>, old_id: i32) -> Self {
+    pub(super) fn new(cursors: Vec<Cursor<'r>>, old_id: i32, removals: Removals) -> Self {
         let ids = cursors.iter().map(|cursor| (cursor.route.source.topic_id, cursor.route.name().partition));
         let by_id = ids.zip(0..).collect();
         Self {
@@ -59,6 +61,7 @@ impl<'r> FetchSession<'r> {
             by_id,
             moved: Vec::new(),
             id: old_id,
+            removals,
             epoch: 0,
             first: 0,
             fetch_bytes: FETCH_BYTES_MIN,
@@ -108,7 +111,8 @@ impl<'r> FetchSession<'r> {
     ) -> Result<Option<Append>, Error> {
         let cursor = &mut self.cursors[at];
         let run = Run::of(data.records.as_ref().and_then(|records| records.as_bytes()).unwrap_or_default())?;
-        let (end_offset, log_start_offset) = (cursor.end_offset, data.log_start_offset);
+        let log_start_offset = if self.removals == Removals::Followed { data.log_start_offset } else { -1 };
+        let end_offset = cursor.end_offset;
         let has_gap = cursor.fetch_offset > end_offset;
         let (batches, next_offset) = match &run {
             Some(run) => (run.after(end_offset, &cursor.lost), run.end_offset),

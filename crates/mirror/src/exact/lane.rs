@@ -24,18 +24,23 @@ use super::fetch_session::{Cursor, FetchSession};
 use super::limits::{APPENDS_IN_FLIGHT_MAX, CONCURRENCY_MAX};
 use super::progress::{Copied, Route};
 use super::site::{Place, Site};
+use super::topics::Removals;
 
 /// The leader in the source and the leader in the target.
 type Leaders = (Option<i32>, Option<i32>);
 
 /// The running lanes. Dropping it ends them.
-#[derive(Default)]
 pub(super) struct Lanes {
+    removals: Removals,
     running: BTreeMap<Leaders, (Vec<Route>, AbortHandle)>,
     tasks: JoinSet<()>,
 }
 
 impl Lanes {
+    pub(super) fn new(removals: Removals) -> Self {
+        Self { removals, running: BTreeMap::new(), tasks: JoinSet::new() }
+    }
+
     /// Restarts the lanes whose routes have changed.
     pub(super) fn assign(&mut self, mirror: &Arc<Mirror>, routes: Vec<Route>) {
         mirror.progress.assign(&routes);
@@ -53,17 +58,17 @@ impl Lanes {
         });
         while self.tasks.try_join_next().is_some() {}
         for (leaders, routes) in wanted {
-            let start = || (routes.clone(), self.tasks.spawn(run(mirror.clone(), routes)));
+            let start = || (routes.clone(), self.tasks.spawn(run(mirror.clone(), routes, self.removals)));
             self.running.entry(leaders).or_insert_with(start);
         }
     }
 }
 
-async fn run(mirror: Arc<Mirror>, routes: Vec<Route>) {
+async fn run(mirror: Arc<Mirror>, routes: Vec<Route>, removals: Removals) {
     let mut session_id = 0;
     loop {
         let due = mirror.wait_until_due(&routes).await;
-        let Err(error) = Lane::run(&mirror, &routes, due, &mut session_id).await;
+        let Err(error) = Lane::run(&mirror, &routes, due, removals, &mut session_id).await;
         routes.iter().for_each(|route| mirror.fail(route, &error));
     }
 }
@@ -110,6 +115,7 @@ impl<'m> Lane<'m> {
         mirror: &'m Mirror,
         routes: &'m [Route],
         mut due: Vec<&'m Route>,
+        removals: Removals,
         session_id: &mut i32,
     ) -> Result<Infallible, Error> {
         let (source, target) = (
@@ -120,7 +126,7 @@ impl<'m> Lane<'m> {
         loop {
             let cursors = lane.align(&due).await?;
             if !cursors.is_empty() {
-                let session = FetchSession::new(cursors, *session_id);
+                let session = FetchSession::new(cursors, *session_id, removals);
                 lane.pump(session, mirror.progress.next_retry(routes), session_id).await?;
             }
             due = mirror.wait_until_due(routes).await;

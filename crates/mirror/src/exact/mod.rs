@@ -14,6 +14,7 @@ mod acls;
 mod batches;
 mod compare;
 mod configs;
+mod deletion;
 mod drain;
 mod fence;
 mod fetch_session;
@@ -40,6 +41,7 @@ pub use klamm_metadata::mirror_state::MirrorRole;
 use klamm_net::{Network, TcpNetwork};
 use tokio::sync::Notify;
 
+use self::deletion::Witnesses;
 use self::progress::Progress;
 pub use self::promote::Promotion;
 pub use self::report::{OpenTransaction, Report};
@@ -75,6 +77,7 @@ pub struct Mirror {
     metrics: Arc<TaskMetrics>,
     /// Notified when a leader or a role seems to have changed.
     stale: Notify,
+    witnesses: Witnesses,
     environment: Environment,
 }
 
@@ -104,6 +107,7 @@ impl Mirror {
             progress: Progress::new(flow.to_string()),
             metrics: TaskMetrics::of_task(&flow, SOURCE_CONNECTOR, SOURCE_CONNECTOR, "0")?,
             stale: Notify::new(),
+            witnesses: Witnesses::default(),
             environment: environment.clone(),
             flow,
         }))

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use klamm_metadata::mirror_state::{MirrorRole, MirrorState};
 
+use super::fence::has_fence;
 use super::progress::Route;
 use super::site::{Survey, TopicView};
 
@@ -54,7 +55,8 @@ impl Surveys {
         // The role of each topic towards the other cluster.
         let ours = copy.and_then(|copy| towards(copy, &self.source));
         let theirs = source.and_then(|source| towards(source, &self.target));
-        let is_wanted = source.is_some_and(|source| towards(source, &self.source).is_none())
+        let is_wanted = source
+            .is_some_and(|source| towards(source, &self.source).is_none() && !has_fence(&source.configs))
             && theirs.map_or(is_enabled, |it| {
                 it.role == MirrorRole::Reversed || is_enabled && it.role.is_writable()
             });
@@ -103,6 +105,13 @@ impl<'s> Pair<'s> {
 
     pub(super) fn routes(self) -> impl Iterator<Item = Route> {
         self.source.places().zip(self.copy.places()).map(|(source, copy)| Route { source, copy })
+    }
+
+    /// Returns the alias of a third cluster that the source copies, or has failed over to.
+    pub(super) fn other_writer(self) -> Option<&'s str> {
+        let state = self.source.state.as_ref()?;
+        (!state.role.is_writable() && state.peer_topic_id != self.copy.topic.id)
+            .then_some(state.peer_alias.as_str())
     }
 
     /// Returns an epoch above those of both topics.

@@ -22,6 +22,7 @@ use super::batches::resets;
 use super::limits::{CONCURRENCY_MAX, MARKERS_MAX, RETRY_PAUSE_MAX, RETRY_PAUSE_MIN};
 use super::offsets::Ends;
 use super::plan::Surveys;
+use super::report::AHEAD;
 use super::site::{Place, Survey, TopicView, lacks_exact_mirrors};
 use super::{Mirror, Report};
 
@@ -75,6 +76,13 @@ impl Mirror {
         let mut report = retry(timeout, async || self.assess(surveys.as_ref().err()).await).await?;
         let role = if reverse { MirrorRole::Reversed } else { MirrorRole::Promoted };
         retry(timeout, async || self.release(role).await).await?;
+        let ahead = report.status.groups.iter().filter(|group| group.state == AHEAD);
+        problems.extend(ahead.map(|it| {
+            format!(
+                "group {} is {AHEAD}; unless it has read there, reset its offsets before it starts",
+                it.group
+            )
+        }));
         report.status.problems.extend(problems);
         Ok(report)
     }
@@ -85,7 +93,7 @@ impl Mirror {
         };
         match self.fence_by_role(surveys, pair, true).await {
             Err(error) if lacks_exact_mirrors(&error) => Err(Error::config(format!(
-                "the direction cannot be reversed: {} has no exact mirrors",
+                "the direction cannot be reversed: {} has no exact mirrors; leave out --reverse",
                 self.source.name()
             ))),
             _ => Ok(()),

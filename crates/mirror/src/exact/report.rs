@@ -9,13 +9,18 @@ use klamm_metadata::mirror_state::{MIRROR_STATE, MirrorRole};
 
 use super::Mirror;
 use super::batches::Run;
+use super::compare::RemoteLog;
 use super::groups::Group;
 use super::limits::SILENCE_MS_MAX;
-use super::plan::{Step, Surveys};
+use super::plan::{Pair, Step, Surveys};
 use super::progress::Recorded;
 use super::requests::Bound;
 use super::site::{Answers, Place, TopicView, set};
+use super::tail::has_records;
 use crate::{FlowStatus, GroupStatus, Skipped, TopicStatus};
+
+/// The state of a group that was reset in the source while no mirror ran, or has moved to the target.
+pub(super) const AHEAD: &str = "ahead on the target";
 
 /// The state of a flow's copies.
 #[derive(Debug, Default)]
@@ -109,12 +114,15 @@ impl Mirror {
         let copies: Vec<_> = mirrored().flat_map(|copy| copy.places()).collect();
         let sources: Vec<_> =
             mirrored().filter_map(|copy| surveys.pair(copy)).flat_map(|pair| pair.source.places()).collect();
-        let readings = Readings {
+        let mut readings = Readings {
             source_starts: self.source.bounds(&sources, Bound::LogStart).await,
             source_ends: self.source.bounds(&sources, Bound::HighWatermark).await,
             copy_ends: self.target.bounds(&copies, Bound::HighWatermark).await,
             recorded: self.recorded_progress().await.unwrap_or_default(),
         };
+        for place in sources.iter().filter(|place| !surveys.source.topics[&place.name.topic].takes_writes()) {
+            self.overlook_late_markers(place, &mut readings).await;
+        }
         let mut report = Report {
             status: FlowStatus { flow: self.flow.to_string(), is_exact: true, ..FlowStatus::default() },
             silence_ms: readings
@@ -125,8 +133,8 @@ impl Mirror {
             is_source_fenced: source_error.is_none()
                 && !owned
                     .iter()
-                    .filter_map(|copy| surveys.source.topics.get(copy.name()))
-                    .any(TopicView::takes_writes),
+                    .filter_map(|copy| Some(Pair { source: surveys.source.topics.get(copy.name())?, copy }))
+                    .any(|pair| pair.source.takes_writes() || pair.other_writer().is_some()),
             copy_ends: copies
                 .iter()
                 .filter_map(|it| Some((it.name.clone(), known(&readings.copy_ends, &it.name)?)))
@@ -147,6 +155,16 @@ impl Mirror {
             .problems
             .extend(outcomes.into_iter().filter_map(Result::err).map(|error| error.to_string()));
         Ok(report)
+    }
+
+    /// A fenced topic still gets the markers of transactions whose records it refused. They are no loss.
+    async fn overlook_late_markers(&self, place: &Place, readings: &mut Readings) {
+        let Some(offsets) = readings.missing(&place.name) else { return };
+        let Ok(leader) = self.source.leader_of(place).await else { return };
+        let rest = RemoteLog { site: &self.source, leader: &leader, place, offsets };
+        if has_records(&rest).await == Ok(false) {
+            readings.source_ends.insert(place.name.clone(), Ok(rest.offsets.start));
+        }
     }
 
     /// An unreachable source has no topics, and comes with its error.
@@ -204,10 +222,10 @@ impl Mirror {
                 .problems
                 .extend(places.iter().find_map(|place| readings.problem(&place.name, has_source)));
             if has_source && pair.is_none() {
-                report
-                    .status
-                    .problems
-                    .push(format!("topic {name}: {} no longer has its source", self.source.name()));
+                report.status.problems.push(format!(
+                    "topic {name}: {} no longer has it; promote or delete the copy",
+                    self.source.name()
+                ));
             }
         } else if pair.is_some_and(|pair| pair.source.takes_writes()) {
             report.status.problems.push(format!("topic {name} takes writes in both clusters; a running `klamm mirror --exact` fences the old side"));
@@ -343,7 +361,7 @@ impl Readings {
         let state = match () {
             () if copy.is_some_and(|group| group.has_members) => "active on the target",
             () if lacks_offsets => "not copied yet",
-            () if is_ahead => "ahead on the target",
+            () if is_ahead => AHEAD,
             () => "copied",
         };
         GroupStatus {

@@ -15,6 +15,7 @@ use klamm_protocol::messages::{DescribeProducersRequest, FetchRequest, ListOffse
 use klamm_records::{Compression, MirrorAction, MirrorWrite};
 
 use super::batches;
+use super::limits::FETCH_WAIT_MS;
 use super::site::{Answers, Place, Site, all_of};
 
 /// An answer for each partition, unless the request failed as a whole.
@@ -86,7 +87,13 @@ impl Site {
         max_bytes: i32,
     ) -> Result<Vec<u8>, Error> {
         let topics = fetch_topics([(place, offset)].into_iter(), max_bytes);
-        let request = FetchRequest { max_bytes, topics, ..FetchRequest::default() };
+        let request = FetchRequest {
+            max_wait_ms: FETCH_WAIT_MS,
+            min_bytes: 1,
+            max_bytes,
+            topics,
+            ..FetchRequest::default()
+        };
         let response = leader.call(&request).await.context(self.name())?;
         self.check(response.error_code)?;
         let data = response

@@ -19,7 +19,8 @@ pub(super) struct Settings {
     /// False for the way back of an enabled flow.
     pub(super) is_enabled: bool,
     pub(super) codec: Codec,
-    pub(super) follows_deletion: bool,
+    /// `None`: only a deletion that this process can tell from the loss of the whole source.
+    pub(super) follows_deletion: Option<bool>,
     pub(super) follows_truncation: bool,
     pub(super) replication_factor: Option<i16>,
     pub(super) offsets_interval: Duration,
@@ -49,7 +50,7 @@ impl Settings {
         Ok(Self {
             is_enabled,
             codec: codec(config.get::<Option<String>>(COMPRESSION)?.as_deref().unwrap_or("none"))?,
-            follows_deletion: config.get::<Option<bool>>(FOLLOW_DELETION)?.unwrap_or(true),
+            follows_deletion: config.get(FOLLOW_DELETION)?,
             follows_truncation: config.get::<Option<bool>>(FOLLOW_TRUNCATION)?.unwrap_or(false),
             replication_factor: given
                 .contains_key("replication.factor")

@@ -1,6 +1,6 @@
 //! One of a mirror's two clusters: its topics, their roles, and their leaders.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use klamm_client::{
@@ -33,6 +33,8 @@ pub(super) struct Site {
 pub(super) struct Survey {
     pub(super) cluster_id: String,
     pub(super) brokers: Vec<i32>,
+    /// The ids of all topics, internal and excluded ones too.
+    pub(super) topic_ids: Arc<BTreeSet<Uuid>>,
     pub(super) topics: BTreeMap<Arc<str>, TopicView>,
     /// Topics whose settings could not be read.
     pub(super) unreadable: BTreeMap<Arc<str>, Error>,
@@ -78,12 +80,13 @@ impl Site {
 
     /// Reads the flow's topics, with their roles as `broker` or any broker has them.
     pub(super) async fn survey(&self, flow: &Flow, broker: Option<i32>) -> Result<Survey, Error> {
-        let topics = self.admin.list_topics(false).await.context(self.name())?;
+        let topics = self.admin.list_topics(true).await.context(self.name())?;
         let cluster = self.admin.describe_cluster(false).await.context(self.name())?;
         let brokers = cluster.brokers.iter().map(|node| node.broker.id).collect();
-        let mut survey = Survey { cluster_id: cluster.cluster_id, brokers, ..Survey::default() };
+        let topic_ids = Arc::new(topics.iter().map(|topic| topic.id).collect());
+        let mut survey = Survey { cluster_id: cluster.cluster_id, brokers, topic_ids, ..Survey::default() };
         let mut wanted = BTreeMap::new();
-        for topic in topics {
+        for topic in topics.into_iter().filter(|topic| !topic.is_internal) {
             let internal = || topic.name.starts_with("__").then(|| "is internal".to_owned());
             if let Some(reason) = flow.topics.refusal(&topic.name).or_else(internal) {
                 survey.excluded.insert(topic.name.clone(), reason);

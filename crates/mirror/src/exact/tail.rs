@@ -32,6 +32,13 @@ struct Tail {
 
 impl Mirror {
     pub(super) async fn truncate(&self, surveys: &Surveys, pair: Pair<'_>) -> Result<(), Error> {
+        let count = pair.copy.topic.partitions.len();
+        if count > pair.source.topic.partitions.len() {
+            let (old, new) = (self.target.name(), self.source.name());
+            return Err(Error::new(format!(
+                "it has {count} partitions in {old}; add the missing ones in {new}"
+            )));
+        }
         let mut tails = Vec::new();
         for route in pair.routes() {
             tails.push(self.find_tail(&route).await.context(route.name().to_string())?);
@@ -100,7 +107,13 @@ impl Mirror {
     ) -> Result<Place, Error> {
         let name = format!("{:.NAME_CHARS_MAX$}.diverged.{}", topic.name(), topic.epoch());
         let state = topic.as_peer(&self.target, &surveys.target, MirrorRole::Copy, 1);
-        let kept = [("cleanup.policy", "delete"), ("retention.ms", "-1"), ("retention.bytes", "-1")];
+        // The truncation is synced, so the saved records must be on the device before it.
+        let kept = [
+            ("flush.messages", "1"),
+            ("cleanup.policy", "delete"),
+            ("retention.ms", "-1"),
+            ("retention.bytes", "-1"),
+        ];
         let configs = kept.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
         self.create(
             NewTopic { name: name.clone(), configs, ..self.shaped_like(topic, &surveys.target) },
@@ -147,7 +160,7 @@ impl Mirror {
 }
 
 /// Whether a log has more than markers and empty batches.
-async fn has_records(log: &RemoteLog<'_>) -> Result<bool, Error> {
+pub(super) async fn has_records(log: &RemoteLog<'_>) -> Result<bool, Error> {
     let mut offset = log.offsets.start;
     while offset < log.offsets.end {
         let bytes = log.site.read(log.leader, log.place, offset, FETCH_BYTES_MAX).await?;

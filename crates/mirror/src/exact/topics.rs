@@ -8,16 +8,12 @@ use klamm_client::{NewPartitions, NewTopic};
 use klamm_connect::{Context, Error};
 use klamm_metadata::mirror_state::{MIRROR_STATE, MirrorRole, MirrorState};
 use klamm_protocol::ErrorCode;
-use klamm_protocol::messages::delete_topics_request::DeleteTopicState;
-use klamm_protocol::messages::metadata_request::MetadataRequestTopic;
-use klamm_protocol::messages::{DeleteTopicsRequest, MetadataRequest};
 use tokio::time::{sleep, timeout};
 
 use super::Mirror;
 use super::lane::Lanes;
 use super::limits::SURVEY_PAUSE_MIN;
 use super::plan::{Pair, Step, Surveys};
-use super::settings::FOLLOW_DELETION;
 use super::site::{Survey, TopicView, lacks_exact_mirrors};
 
 /// Replicas of a copy where the source has fewer and the target has the brokers.
@@ -34,7 +30,7 @@ pub(super) enum Removals {
 
 impl Mirror {
     pub(super) async fn follow_topics(self: &Arc<Self>, removals: Removals) -> Infallible {
-        let mut lanes = Lanes::default();
+        let mut lanes = Lanes::new(removals);
         loop {
             self.progress.note("reading the topics", self.reconcile(&mut lanes, removals).await);
             sleep(SURVEY_PAUSE_MIN).await;
@@ -61,14 +57,19 @@ impl Mirror {
             Ok(surveys) => surveys,
             Err(error) => return self.drop_promoted(lanes).await.and(Err(error)),
         };
+        self.witnesses.note(&surveys);
         let steps = surveys.steps(self.settings.is_enabled);
         let copied =
             steps.iter().filter_map(|(_, step)| if let Step::Copy(pair) = step { Some(*pair) } else { None });
         lanes.assign(self, copied.flat_map(Pair::routes).collect());
         for (name, step) in steps {
+            let is_routine = matches!(step, Step::Create(_) | Step::Copy(_));
             let outcome = self.take_step(&surveys, step, removals).await;
             if let Ok(Some(change)) = &outcome {
-                tracing::info!("{}: topic {name}: {change}", self.flow);
+                match is_routine {
+                    true => tracing::info!("{}: topic {name}: {change}", self.flow),
+                    false => tracing::warn!("{}: topic {name}: {change}", self.flow),
+                }
                 self.stale.notify_one();
             }
             self.progress.note(&subject(name), outcome.map(drop));
@@ -200,55 +201,6 @@ impl Mirror {
         let outcomes =
             self.target.admin.create_partitions(&topics, false).await.context(self.target.name())?;
         outcomes.into_iter().try_for_each(|(_, outcome)| outcome).context(self.target.name())
-    }
-
-    async fn delete_copy(&self, surveys: &Surveys, copy: &TopicView) -> Result<(), Error> {
-        self.confirm_deletion(&surveys.source, copy).await?;
-        if !self.settings.follows_deletion {
-            return Err(Error::new(format!(
-                "its source was deleted and {FOLLOW_DELETION} is false; promote or delete the copy"
-            )));
-        }
-        // The leaders confirm that it is still a copy, and the id spares a successor of the same name.
-        let places: Vec<_> = copy.places().collect();
-        self.target.probe_all(&places).await?;
-        let topics = vec![DeleteTopicState { name: None, topic_id: copy.topic.id }];
-        let request =
-            DeleteTopicsRequest { topics, timeout_ms: self.target.commit_timeout_ms, ..Default::default() };
-        let response =
-            self.target.connection(None).await?.call(&request).await.context(self.target.name())?;
-        response.responses.iter().try_for_each(|answer| self.target.check(answer.error_code))
-    }
-
-    /// Asks every broker by name. A list also lacks the topics that one broker has not heard of yet, and
-    /// those that the mirror may no longer describe.
-    async fn confirm_deletion(&self, source: &Survey, copy: &TopicView) -> Result<(), Error> {
-        let topic = MetadataRequestTopic { name: Some(copy.name().into()), ..Default::default() };
-        let request = MetadataRequest {
-            topics: Some(vec![topic]),
-            allow_auto_topic_creation: false,
-            ..Default::default()
-        };
-        let copied_id = copy.state.as_ref().map(|state| state.peer_topic_id);
-        let mut is_gone = !source.brokers.is_empty();
-        for broker in &source.brokers {
-            let response = self
-                .source
-                .connection(Some(*broker))
-                .await?
-                .call(&request)
-                .await
-                .context(self.source.name())?;
-            let found = response.topics.first().ok_or_else(|| self.source.silent())?;
-            if found.error_code != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
-                self.source.check(found.error_code)?;
-                is_gone &= Some(found.topic_id) != copied_id;
-            }
-            is_gone &= response.cluster_id.as_deref() == Some(&source.cluster_id);
-        }
-        is_gone.then_some(()).ok_or_else(|| {
-            Error::new(format!("the brokers of {} disagree on whether it exists", self.source.name()))
-        })
     }
 }
 

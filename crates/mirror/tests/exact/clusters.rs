@@ -215,7 +215,8 @@ impl Site {
                 return Some((start, fetch_offset, headers));
             }
             for batch in klamm_records::batches(data.records?.as_bytes()?) {
-                let header = BatchHeader { partition_leader_epoch: -1, ..*batch.unwrap().header() };
+                // A truncation zeroes the pages of a response that is in flight.
+                let header = BatchHeader { partition_leader_epoch: -1, ..*batch.ok()?.header() };
                 fetch_offset = header.next_offset();
                 headers.extend((header.count > 0).then_some(header));
             }

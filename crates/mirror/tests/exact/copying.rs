@@ -93,6 +93,8 @@ async fn gaps_of_compaction_are_kept() {
 async fn settings_partitions_deletion_and_recreation_follow() {
     let (a, b) = (Site::start(1, &[("log.retention.ms", "-1")]), Site::start(1, &[]));
     a.create("t", &[("segment.ms", "999999")], "old").await;
+    // The offsets topic shows that the source outlives the deletions.
+    a.commit("g", "t", 1).await;
     mirroring(mirrors(&a, &b, &[]), async {
         until_same(&a, &b, "t").await;
         assert_eq!(b.setting("t", "retention.ms").await.unwrap(), "-1");

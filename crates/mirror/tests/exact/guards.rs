@@ -91,9 +91,11 @@ async fn topics_of_the_target_and_kept_copies_are_not_touched() {
     a.create("own", &[], "theirs").await;
     b.create("own", &[], "ours").await;
     a.create("t", &[], "kept").await;
-    mirroring(mirrors(&a, &b, &[("klamm.exact.follow.deletion", "false")]), async {
+    mirroring(mirrors(&a, &b, &[]), async {
         until_same(&a, &b, "t").await;
-        a.admin.delete_topics(["t"]).await.unwrap();
+        // A source without any of its topics looks like one that lost its disks.
+        a.admin.delete_topics(["t", "own"]).await.unwrap();
+        a.create("own", &[], "theirs").await;
         a.create("u", &[], "later").await;
         until_same(&a, &b, "u").await;
     })
@@ -111,14 +113,17 @@ async fn acls_are_copied_and_a_lost_right_is_no_deletion() {
     ];
     let (a, b) = (Site::start(1, &secured), Site::start(1, &secured));
     a.create("t", &[], "a").await;
+    let prefix = (AclResourceType::Topic, PatternType::Prefixed, "t");
+    let denial = Acl::new(Permission::Deny, Principal::user("intern"), "*", AclOperation::Read, prefix);
+    b.admin.create_acls(&[acl("ANONYMOUS", AclOperation::All, Permission::Allow)]).await.unwrap();
     let all = acl("ANONYMOUS", AclOperation::All, Permission::Allow);
     a.admin
-        .create_acls(&[all.clone(), acl("billing", AclOperation::Write, Permission::Allow)])
+        .create_acls(&[all.clone(), denial, acl("billing", AclOperation::Write, Permission::Allow)])
         .await
         .unwrap();
-    mirroring(mirrors(&a, &b, &[]), async {
+    mirroring(mirrors(&a, &b, &[("klamm.exact.follow.deletion", "true")]), async {
         until_same(&a, &b, "t").await;
-        until(2, async || b.admin.describe_acls(&AclFilter::default()).await.unwrap().len()).await;
+        until(3, async || b.admin.describe_acls(&AclFilter::default()).await.unwrap().len()).await;
         a.admin.delete_acls(&[AclFilter::from(&all)]).await.unwrap();
         a.create("u", &[], "later").await;
         until_same(&a, &b, "u").await;
@@ -130,7 +135,7 @@ async fn acls_are_copied_and_a_lost_right_is_no_deletion() {
 }
 
 #[tokio::test]
-async fn a_gap_wider_than_a_segment_is_copied() {
+async fn a_copy_with_a_wide_gap_is_copied_on_but_cannot_be_fenced() {
     let (a, b) = Site::pair();
     let state = format!("copy,1,{},elsewhere,C", Uuid::from_u128(9));
     let configs =
@@ -139,4 +144,27 @@ async fn a_gap_wider_than_a_segment_is_copied() {
     assert_eq!([append(&a, 1, 0, 0).await, append(&a, 1, 1, 1 << 33).await], [ErrorCode::NONE; 2]);
     mirroring(mirrors(&a, &b, &[]), until_same(&a, &b, "t")).await;
     assert_eq!(b.read("t", "new").await, "lost lost");
+    assert!(
+        forward(&a, &b)
+            .promote(PLANNED)
+            .await
+            .unwrap_err()
+            .to_string()
+            .contains("takes its writes in cluster C")
+    );
+}
+
+#[tokio::test]
+async fn a_promotion_rescues_records_that_the_source_deleted() {
+    let (a, b) = Site::pair();
+    a.create("t", &[], "a b").await;
+    a.commit("g", "t", 2).await;
+    mirroring(mirrors(&a, &b, &[]), b.until_committed("g", "t", 2)).await;
+    a.commit("g", "t", 0).await;
+    a.admin.delete_records(&BTreeMap::from([(first("t"), None)])).await.unwrap();
+    a.set("t", "retention.ms", ConfigChange::Set("600000".to_owned())).await.unwrap();
+    a.write("t", "c").await.unwrap();
+    let problems = forward(&a, &b).promote(PLANNED).await.unwrap().status.problems.concat();
+    assert!(problems.contains("would delete records") && problems.contains("group g is ahead"), "{problems}");
+    assert_eq!(b.read("t", "new").await, "a b c");
 }

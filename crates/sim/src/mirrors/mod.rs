@@ -176,6 +176,9 @@ impl Run {
         let mirror = self.mirrors(&clients.name(MIRROR))?.remove(source);
         let report = self.during(Box::pin(mirror.promote(promotion))).await??;
         self.trace.note(format_args!("not copied: {:?}; {:?}", report.missing, report.status.problems));
+        if is_planned && !report.missing.is_empty() {
+            return Err("a planned promotion reports records that were not copied".into());
+        }
         self.during(clients.audit_promotion(1 - source, &copied, is_planned)).await?
     }
 

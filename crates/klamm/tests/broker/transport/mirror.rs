@@ -1,5 +1,8 @@
 //! A mirror and a Connect worker between two secured clusters: one takes passwords, the other certificates.
 
+use std::io::{Read, Write};
+use std::net::TcpStream;
+
 use super::site::{ALICE, PLAIN_USERS, Site};
 use crate::binary::Run;
 use crate::mirror::eventually;
@@ -75,4 +78,45 @@ fn each_cluster_has_its_own_login_and_acls_are_copied_without_writes() {
     west.write("secrets", "password=wrong");
     let refused = Run::from(west.command("mirror status").output().unwrap());
     assert!(refused.code == 1 && refused.out.contains("refused the PLAIN login"), "{refused:?}");
+}
+
+#[test]
+fn an_exact_mirror_is_watched_drilled_and_promoted_by_its_commands() {
+    let (east, west) = (Site::new(), Site::new());
+    let a = east.single_node("SASL_SSL", &format!("{PLAIN_USERS}\n{AUTHORIZER}"));
+    let b = west.single_node("SSL", "offsets.topic.num.partitions=1");
+    let (source, target) = (east.client(&a, ALICE), west.client(&b, ""));
+    let flow = "clusters=A,B\nA->B.enabled=true\n";
+    west.write(
+        "mm2.properties",
+        &[flow, &prefixed("A.", &source.settings), &prefixed("B.", &target.settings)].concat(),
+    );
+    let check = |line: &str, code, text: &str| {
+        let run = Run::from(west.command(&format!("mirror {line}")).output().unwrap());
+        assert!(run.code == code && (run.out.contains(text) || run.err.contains(text)), "{line}: {run:?}");
+    };
+    check("promote", 1, "cluster B has no copies");
+    check("--exact --set klamm.exact.follow.deletions=false", 1, "is no setting");
+    source.run("produce orders", "1\n2\n");
+    let mirror = west.spawn(west.command("mirror --exact --listen 127.0.0.1:0"), "mirror.log");
+    let ready = mirror.wait_for("metrics at http://");
+    eventually("the metrics", || {
+        let (mut socket, mut page) =
+            (TcpStream::connect(ready.split('/').nth(2).unwrap()).unwrap(), String::new());
+        socket
+            .write_all(b"GET /metrics HTTP/1.0\r\n\r\n")
+            .and_then(|()| socket.read_to_string(&mut page))
+            .unwrap();
+        page.contains(r#"_record_count{source="A",target="B",topic="orders",partition="0"} 2"#)
+    });
+    check("status", 0, "A->B (exact)");
+    drop(mirror);
+
+    source.run("produce orders", "3\n");
+    check("drill --max-lost 0", 1, "Would be lost: 1 offset.");
+    check("promote", 0, "Cluster A is fenced.\nNot copied: 0 offsets.");
+    check("promote", 1, "cluster B is promoted already");
+    source.assert_fails("produce orders", "fenced for a fail-over to cluster B");
+    target.run("produce orders", "4\n");
+    assert_eq!(target.out("consume orders --from-beginning --until-end"), "1\n2\n3\n4\n");
 }
