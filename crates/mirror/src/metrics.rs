@@ -105,11 +105,14 @@ impl Sensor {
     }
 }
 
+/// A metric of a partition, and of a group if it is about checkpoints.
+type SensorKey = (Metric, TopicPartition, Option<String>);
+
 /// The sensors of one task, by remote partition and group.
 pub(crate) struct TaskMetrics {
     /// A prefix of names and the labels that go with it, for each of `metric.names.formats`.
     formats: Vec<(String, Vec<(&'static str, String)>)>,
-    sensors: Mutex<BTreeMap<(Metric, TopicPartition, Option<String>), Sensor>>,
+    sensors: Mutex<BTreeMap<SensorKey, Sensor>>,
 }
 
 impl TaskMetrics {
