@@ -61,6 +61,10 @@ async fn write(workload: &Workload, topic: &str, id: Uuid, life: u32) -> BTreeSe
     let Some(producer) = producers::open(workload, &name, settings) else { return acknowledged };
     let is_current = || async { producer.topic(topic).await.is_ok_and(|known| known.id == id) };
     for number in 0..workload.dice.within(1..6) {
+        // A retried deletion may arrive late and take this topic. Each record then waits for its timeout.
+        if workload.is_stopping() {
+            break;
+        }
         let value = format!("{life}-{number}");
         let timestamp_ms = START_MS + workload.trace.now_ms() as i64;
         let record = ProducerRecord::new(topic).partition(0).value(&value).timestamp_ms(timestamp_ms);
