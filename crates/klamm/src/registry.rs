@@ -24,7 +24,8 @@ Examples:
   # inside the broker instead
   klamm start --set klamm.registry.listener=127.0.0.1:8081
 
-Without authentication.method=BASIC, everyone who reaches the port can change schemas.";
+Without authentication.method=BASIC, everyone who reaches the port can change
+schemas.";
 
 const DEFAULT_URL: &str = "http://127.0.0.1:8081";
 const BOOTSTRAP_SERVERS: &str = "kafkastore.bootstrap.servers";

@@ -16,6 +16,7 @@ Examples:
 /// Bring settings back to what they are without having been set
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
+#[command(override_usage = "klamm config delete [OPTIONS] <--topic <NAME>|--cluster|…> <NAME>...")]
 pub(crate) struct Delete {
     /// Names of the settings
     #[arg(required = true, value_name = "NAME")]

@@ -23,6 +23,7 @@ Examples:
 /// Show settings that were changed, or all
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
+#[command(override_usage = "klamm config describe [OPTIONS] <--topic <NAME>|--cluster|…> [NAME]...")]
 pub(crate) struct Describe {
     /// Names of settings; those that were set where none is given
     #[arg(value_name = "NAME")]

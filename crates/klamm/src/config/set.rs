@@ -17,6 +17,7 @@ Examples:
 /// Change settings while the cluster runs; those not named stay as they are
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
+#[command(override_usage = "klamm config set [OPTIONS] <--topic <NAME>|--cluster|…> <NAME=VALUE>...")]
 pub(crate) struct Set {
     /// Settings and their new values; times and sizes may have a unit, as 7d or 1GiB
     #[arg(required = true, value_name = "NAME=VALUE", value_parser = key_value)]

@@ -15,7 +15,7 @@ use crate::printable::printable;
 #[command(after_help = "\
 Examples:
   klamm mirror drill --config mm2.properties
-  # for a scheduled check: the exit code is 1 if there is a problem, or if more would be lost
+  # for a scheduled check: exits with 1 at a problem or a larger loss
   klamm mirror drill --max-lost 1000 --json")]
 pub(super) struct Drill {
     #[command(flatten)]
