@@ -364,7 +364,9 @@ impl Leader {
             return None;
         }
         let state = self.followers.get(&id)?;
-        let has_all = state.end_offset >= moment.high_watermark.max(self.epoch_start_offset);
+        // The leader of an exact mirror's copy may have truncated its log below the epoch's start.
+        let epoch_start_offset = self.epoch_start_offset.min(moment.end_offset);
+        let has_all = state.end_offset >= moment.high_watermark.max(epoch_start_offset);
         if !has_all || !state.may_join() {
             return None;
         }

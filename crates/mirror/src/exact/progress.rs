@@ -174,7 +174,8 @@ impl Progress {
         });
     }
 
-    /// Notes the outcome of work on a subject. A failure is logged once, when it repeats.
+    /// Notes the outcome of work on a subject. A failure is logged when it repeats, and then ever more
+    /// rarely, since its cause may change.
     pub(super) fn note(&self, subject: &str, outcome: Result<(), Error>) {
         let mut problems = self.problems.lock();
         let Err(error) = outcome else {
@@ -185,7 +186,7 @@ impl Progress {
         };
         let (text, count) = problems.entry(subject.to_owned()).or_default();
         (*text, *count) = (error.to_string(), count.saturating_add(1));
-        if *count == 2 {
+        if *count > 1 && count.is_power_of_two() {
             tracing::warn!("{}: {subject}: {error}", self.flow);
         }
     }

@@ -56,6 +56,13 @@ fn the_leaders_own_copy_counts_once_it_is_written() {
 }
 
 #[test]
+fn a_follower_joins_at_the_end_of_a_log_that_was_truncated_below_the_epochs_start() {
+    let mut leader = leader(&[1]);
+    assert_eq!(leader.fetched(fetch(2, 3), moment(1, 3, 4)).unwrap().proposal, None);
+    assert_eq!(leader.fetched(fetch(2, 4), moment(2, 4, 4)), Ok(propose(7, &[(1, 101), (2, 102)])));
+}
+
+#[test]
 fn an_isr_below_the_minimum_commits_nothing() {
     let mut leader = leader(&[1]);
     let strict = |moment| LogPosition { min_insync_replicas: 2, ..moment };
