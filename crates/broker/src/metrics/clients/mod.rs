@@ -1,6 +1,6 @@
 //! Metrics that clients push (KIP-714), shown beside the broker's own.
 //!
-//! Clients are asked for cumulative values, so the last push of each says everything. A client that only asks
+//! Clients are asked for cumulative values, so only the last value of a series is kept. A client that only asks
 //! for its subscription leaves no state behind.
 
 mod pushes;
@@ -49,9 +49,16 @@ impl ClientMetrics {
         let mut client = identity(context, instance);
         client.push(("client_principal", context.peer.session.client().principal.to_string()));
         let at_ms = context.broker.environment().clock.monotonic_ms();
-        self.pushes
-            .lock()
-            .keep(instance, Push { client, series, at_ms, interval_ms: subscription.interval_ms.into() });
+        self.pushes.lock().keep(
+            instance,
+            Push {
+                client,
+                series,
+                subscription_id: subscription.id(),
+                at_ms,
+                interval_ms: subscription.interval_ms.into(),
+            },
+        );
         Ok(())
     }
 

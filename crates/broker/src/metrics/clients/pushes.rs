@@ -1,13 +1,13 @@
 //! The last push of each client instance, within a bound on memory.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use klamm_protocol::Uuid;
 
 use super::series::Series;
-use crate::limits::CLIENT_METRICS_BYTES_MAX;
-use crate::metrics::exposition::Page;
+use crate::limits::{CLIENT_METRICS_BYTES_MAX, CLIENT_SERIES_MAX};
+use crate::metrics::exposition::{Kind, Page};
 
 /// A push is shown for three intervals, and at least this long, as Kafka remembers its client.
 const KEPT_MS_MIN: i64 = 60_000;
@@ -17,11 +17,24 @@ pub(super) struct Push {
     /// The labels that name the client.
     pub(super) client: Vec<(&'static str, String)>,
     pub(super) series: Vec<Series>,
+    pub(super) subscription_id: i32,
     pub(super) at_ms: i64,
     pub(super) interval_ms: i64,
 }
 
 impl Push {
+    /// Keeps the counters that only the last push had: franz-go leaves out those that have not changed.
+    fn inherit_counters(&mut self, last: &Self) {
+        if self.subscription_id != last.subscription_id {
+            return;
+        }
+        let present: BTreeSet<_> = self.series.iter().map(Series::key).collect();
+        let missing =
+            last.series.iter().filter(|it| it.kind == Kind::Counter && !present.contains(&it.key()));
+        let missing: Vec<_> = missing.take(CLIENT_SERIES_MAX - self.series.len()).cloned().collect();
+        self.series.extend(missing);
+    }
+
     /// The client's labels count for each series, because the page repeats them.
     fn bytes(&self) -> usize {
         let client: usize = self.client.iter().map(|(name, value)| name.len() + value.len()).sum();
@@ -44,9 +57,12 @@ impl Pushes {
         self.by_instance.get(&instance).is_some_and(|last| now_ms - last.at_ms < interval_ms / 2)
     }
 
-    pub(super) fn keep(&mut self, instance: Uuid, push: Push) {
+    pub(super) fn keep(&mut self, instance: Uuid, mut push: Push) {
         self.expire(push.at_ms);
-        self.bytes -= self.by_instance.remove(&instance).map_or(0, |last| last.bytes());
+        if let Some(last) = self.by_instance.remove(&instance) {
+            self.bytes -= last.bytes();
+            push.inherit_counters(&last);
+        }
         let bytes = self.bytes + push.bytes();
         if bytes > CLIENT_METRICS_BYTES_MAX {
             self.dropped += 1;
@@ -92,10 +108,29 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_counter_that_is_left_out_stays_until_the_subscription_changes() {
+        let mut pushes = Pushes::default();
+        let mut shown = |subscription_id, sent: &[(&str, Kind, f64)]| {
+            let series = sent
+                .iter()
+                .map(|&(name, kind, value)| Series { name: name.into(), labels: Vec::new(), kind, value })
+                .collect();
+            pushes.keep(
+                Uuid::ZERO,
+                Push { client: Vec::new(), series, subscription_id, at_ms: 0, interval_ms: 1 },
+            );
+            pushes.current(0)[0].series.iter().map(|it| it.value).collect::<Vec<_>>()
+        };
+        shown(1, &[("a", Kind::Counter, 1.0), ("b", Kind::Counter, 2.0), ("c", Kind::Gauge, 3.0)]);
+        assert_eq!(shown(1, &[("a", Kind::Counter, 4.0)]), [4.0, 2.0]);
+        assert_eq!(shown(2, &[("a", Kind::Counter, 5.0)]), [5.0]);
+    }
+
+    #[test]
     fn a_push_without_room_is_dropped_until_another_expires() {
         let large = |at_ms| {
             let client = vec![("client_id", "x".repeat(CLIENT_METRICS_BYTES_MAX / 2))];
-            Push { client, series: Vec::new(), at_ms, interval_ms: 1000 }
+            Push { client, series: Vec::new(), subscription_id: 1, at_ms, interval_ms: 1000 }
         };
         let (mut pushes, [first, second]) = (Pushes::default(), [5, 6].map(Uuid::from_u128));
         for (instance, at_ms) in [(first, 0), (first, 1000), (second, 2000)] {

@@ -15,7 +15,7 @@ use crate::metrics::otlp::messages::{KeyValue, MetricsData, TEMPORALITY_CUMULATI
 /// The broker adds labels with this prefix, so a client's own are dropped.
 const OWN_LABELS: &str = "client_";
 
-#[derive(Debug, PartialEq)]
+#[derive(Debug, Clone, PartialEq)]
 pub(super) struct Series {
     pub(super) name: String,
     pub(super) labels: Vec<(String, String)>,
@@ -24,6 +24,10 @@ pub(super) struct Series {
 }
 
 impl Series {
+    pub(super) fn key(&self) -> (&str, &[(String, String)]) {
+        (&self.name, &self.labels)
+    }
+
     /// Returns roughly the memory that the series takes.
     pub(super) fn bytes(&self) -> usize {
         let labels = self.labels.iter().map(|label| size_of_val(label) + label.0.len() + label.1.len());
@@ -49,8 +53,8 @@ pub(super) fn decode(bytes: &[u8], subscription: &Subscription) -> Result<Vec<Se
             }
         }
     }
-    series.sort_by(|a, b| (&a.name, &a.labels).cmp(&(&b.name, &b.labels)));
-    series.dedup_by(|a, b| (&a.name, &a.labels) == (&b.name, &b.labels));
+    series.sort_by(|a, b| a.key().cmp(&b.key()));
+    series.dedup_by(|a, b| a.key() == b.key());
     series.shrink_to_fit();
     Ok(series)
 }
