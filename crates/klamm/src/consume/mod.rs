@@ -228,6 +228,9 @@ impl RangeArgs {
             settings.push(("group.id", group.clone()));
             settings.push(("auto.offset.reset", offset_reset(self.position(), now_ms)?));
             settings.extend(self.group_protocol.clone().map(|protocol| ("group.protocol", protocol)));
+        } else if matches!(self.position(), Position::Beginning) {
+            // If the log start overtakes the consumer, the default would skip all remaining records.
+            settings.push(("auto.offset.reset", "earliest".to_owned()));
         }
         Ok(settings)
     }
