@@ -28,6 +28,7 @@ const LEADER_EPOCH_SINCE: i16 = 4;
 const NOT_AVAILABLE_SINCE: i16 = 5;
 /// The time that stands for the end.
 const LATEST: i64 = -1;
+const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
 const LATEST_TIERED: i64 = -5;
 const EARLIEST_PENDING_UPLOAD: i64 = -6;
@@ -48,7 +49,7 @@ struct Special {
 
 const SPECIALS: &[Special] = &[
     Special { timestamp: LATEST, since: 0, find: latest },
-    Special { timestamp: -2, since: 0, find: earliest },
+    Special { timestamp: EARLIEST, since: 0, find: earliest },
     Special { timestamp: MAX_TIMESTAMP, since: 7, find: max_timestamp },
     Special { timestamp: -4, since: 8, find: earliest_local },
     Special { timestamp: LATEST_TIERED, since: 9, find: nothing_tiered },
@@ -85,8 +86,16 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             let found = partition.and_then(|partition| {
                 let found = find(&partition, asked, &asker)?;
                 let timestamp = asked.timestamp;
-                let may_be_remote =
-                    matches!(timestamp, 0..|MAX_TIMESTAMP| LATEST_TIERED | EARLIEST_PENDING_UPLOAD);
+                let may_be_remote = match timestamp {
+                    // A follower's other partitions would wait behind its question.
+                    EARLIEST => {
+                        asker.view.is_some()
+                            && context.broker.tier.is_some()
+                            && partition.log().is_remote(found.offset)
+                    }
+                    0.. | MAX_TIMESTAMP | LATEST_TIERED | EARLIEST_PENDING_UPLOAD => true,
+                    _ => false,
+                };
                 if may_be_remote && partition.config().remote_storage_enable {
                     let place = (response.topics.len(), partitions.len());
                     searches.push(TierSearch { place, partition, timestamp, view: asker.view });
@@ -134,11 +143,9 @@ impl TierSearch {
     async fn find(&self, tier: &Tier) -> Result<Result<Found, ErrorCode>, TierError> {
         let (partition, log) = (&self.partition, Arc::clone(&self.partition.log()));
         Ok(match self.timestamp {
+            EARLIEST => Ok(at_offset(&log, tier.log_start_offset(partition).await?)),
             EARLIEST_PENDING_UPLOAD => Ok(at_offset(&log, tier.copied_to(partition).await?)),
-            LATEST_TIERED => {
-                let last = tier.copied_to(partition).await? - 1;
-                Ok(if last < log.log_start_offset() { Found::NONE } else { at_offset(&log, last) })
-            }
+            LATEST_TIERED => Ok(at_offset(&log, tier.last_copied(partition).await?)),
             MAX_TIMESTAMP => visible(&log, Ok(tier.max_timestamp_record(partition).await?), self.view),
             time => visible(&log, Ok(tier.offset_for_timestamp(partition, time).await?), self.view),
         })

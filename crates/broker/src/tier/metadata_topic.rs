@@ -39,14 +39,25 @@ pub(super) struct Replay {
     partition_count: usize,
     /// The partitions whose latest attempt to read to the end succeeded.
     caught_up: BTreeSet<i32>,
+    /// The partitions that were read to the end at least once.
+    replayed: BTreeSet<i32>,
 }
 
 impl Replay {
     /// Whether the catalog can be acted on for a partition.
     pub(super) fn is_current(&self, id: TopicIdPartition) -> bool {
+        self.is_among(id, &self.caught_up)
+    }
+
+    /// Whether the catalog has all that was written about a partition before this broker started.
+    pub(super) fn was_current(&self, id: TopicIdPartition) -> bool {
+        self.is_among(id, &self.replayed)
+    }
+
+    fn is_among(&self, id: TopicIdPartition, homes: &BTreeSet<i32>) -> bool {
         match self.catalog.home(id) {
-            Some(home) => self.caught_up.contains(&home),
-            None => self.partition_count > 0 && self.caught_up.len() == self.partition_count,
+            Some(home) => homes.contains(&home),
+            None => self.partition_count > 0 && homes.len() == self.partition_count,
         }
     }
 
@@ -183,6 +194,7 @@ impl Tier {
         let mut replay = self.state.replay.lock();
         if replay.topic_id == home.topic_id && replay.catalog.position(index) >= end_offset {
             replay.caught_up.insert(index);
+            replay.replayed.insert(index);
         }
         Ok(())
     }

@@ -3,13 +3,16 @@
 //! An offset that no segment holds is an error. A reader is never moved past it silently.
 
 use std::ops::Range;
+use std::time::Duration;
 
 use klamm_log::remote::{Block, RemoteBatches, RemoteFile, SegmentReader};
 use klamm_log::{AbortedTransaction, RecordPosition};
+use klamm_protocol::ErrorCode;
 use klamm_replica::tier::{Lineage, RemoteLog, Span};
+use tokio::time::{sleep, timeout};
 
 use super::{Tier, TierError, epochs_of, id_of};
-use crate::limits::TIER_READ_AHEAD_BLOCKS;
+use crate::limits::{TIER_READ_AHEAD_BLOCKS, TIER_RETRY_MS};
 use crate::replicas::partition::Partition;
 
 impl Tier {
@@ -115,6 +118,33 @@ impl Tier {
         }
         let start = partition.log().local_log_start_offset();
         Ok(self.look(partition, |remote, lineage| remote.copied_to(start, lineage)))
+    }
+
+    /// Returns the last offset that was copied, or −1. As in Kafka, it may lie below the log start.
+    pub(crate) async fn last_copied(&self, partition: &Partition) -> Result<i64, TierError> {
+        let copied_to = self.copied_to(partition).await?;
+        Ok(copied_to.min(self.look(partition, |remote, _| remote.highest_end())) - 1)
+    }
+
+    /// Returns the first offset of both tiers. Between a crash and the next plan, the log's own may be that of
+    /// an expired segment, and a consumer that began there would be reset.
+    pub(crate) async fn log_start_offset(&self, partition: &Partition) -> Result<i64, TierError> {
+        self.first_replay(partition).await?;
+        let offsets = partition.log_start_offset()..partition.log().local_log_start_offset();
+        let start = self.look(partition, |remote, lineage| remote.known_start(offsets, lineage));
+        Ok(start.min(partition.high_watermark()))
+    }
+
+    /// Waits briefly for the round that follows a start. All partitions share its replay.
+    async fn first_replay(&self, partition: &Partition) -> Result<(), TierError> {
+        let replayed = async {
+            while !self.state.replay.lock().was_current(id_of(partition)) {
+                self.state.round_due.notify_one();
+                sleep(Duration::from_millis(TIER_RETRY_MS / 20)).await;
+            }
+        };
+        let replayed = timeout(Duration::from_millis(2 * TIER_RETRY_MS), replayed).await;
+        replayed.map_err(|_| TierError::Metadata(ErrorCode::REQUEST_TIMED_OUT))
     }
 
     /// Returns the first wanted span from `offset` on; `None` if there is none before the local log.

@@ -211,7 +211,7 @@ fn deleted_records_expired_segments_and_deleted_topics_leave_the_store() {
     it.set(&["retention.ms=1000"]);
     until("retention by age", || it.remote_segments().is_empty() && it.local_segments() == [200]);
     let it = it.crash(|_| ());
-    until("the log start to be found again", || it.first_offset() == 200);
+    assert_eq!(it.first_offset(), 200);
     it.set(&["retention.ms=-1"]);
     it.produce(200..250);
     until("a copy", || !it.remote_segments().is_empty());

@@ -168,7 +168,8 @@ pub fn plan(remote: &RemoteLog, local: &LocalLog, policy: &Policy, now_ms: i64) 
     if !leads {
         return plan;
     }
-    let start = retained_from(remote, local, known_start(remote, local), policy.retention, now_ms);
+    let start = remote.known_start(local.log_start_offset..local.local_start(), local.lineage());
+    let start = retained_from(remote, local, start.min(local.high_watermark), policy.retention, now_ms);
     plan.log_start_offset = Some(start).filter(|start| *start > local.log_start_offset);
     plan.unlisted_offset = unlisted(remote, local, &(start..i64::MAX));
     // If the record that finished a copy was lost, its objects are all that is left of evicted records.
@@ -213,17 +214,6 @@ fn unlisted(remote: &RemoteLog, local: &LocalLog, offsets: &Range<i64>) -> Optio
     let start = offsets.start.max(local.log_start_offset);
     let reached = remote.spans(start, local.lineage()).last().map_or(start, |span| span.offsets.end);
     (reached < offsets.end.min(local.local_start())).then_some(reached)
-}
-
-/// The log start is checkpointed only now and then, and an earlier leader may have moved it further. Expired
-/// segments, the first leader epoch and copiers' stamps show that it moved. Absent segments do not.
-fn known_start(remote: &RemoteLog, local: &LocalLog) -> i64 {
-    let spans = || remote.spans_beyond(local.log_start_offset, local.lineage());
-    let readable = spans().map(|span| span.offsets.start).fold(local.local_start(), i64::min);
-    let deleted = local.epochs.first().map_or(0, |(_, start)| *start).max(remote.expired_end);
-    let first = readable.min(deleted).max(local.log_start_offset);
-    let whole = spans().filter(|span| span.offsets.end == span.segment.offsets.end);
-    whole.map(|span| span.segment.stamp.log_start_offset).fold(first, i64::max).min(local.high_watermark)
 }
 
 /// Applies total retention to both tiers as one log. Records that are in both count once.

@@ -140,7 +140,7 @@ pub struct RemoteLog {
     ends: BTreeMap<Uuid, i64>,
     abandoned: VecDeque<Uuid>,
     /// The largest end of a segment that expired.
-    pub(super) expired_end: i64,
+    expired_end: i64,
 }
 
 #[derive(Debug)]
@@ -194,6 +194,24 @@ impl RemoteLog {
     pub fn copied_to(&self, offset: i64, lineage: Lineage<'_>) -> i64 {
         let whole = self.spans(offset, lineage).filter(|span| span.offsets.end == span.segment.offsets.end);
         whole.last().map_or(offset, |span| span.offsets.end)
+    }
+
+    /// Returns the largest end of a segment that was copied, even if it has expired since; 0 if there is none.
+    pub fn highest_end(&self) -> i64 {
+        self.copied_beyond(self.expired_end).next_back().map_or(self.expired_end, |last| last.offsets.end)
+    }
+
+    /// Returns the log start of a replica that takes `offsets` for remote.
+    ///
+    /// The log start is checkpointed only now and then, and an earlier leader may have moved it further. Expired
+    /// segments, the first leader epoch and copiers' stamps show that it moved. Absent segments do not.
+    pub fn known_start(&self, offsets: Range<i64>, lineage: Lineage<'_>) -> i64 {
+        let spans = || self.spans_beyond(offsets.start, lineage);
+        let readable = spans().map(|span| span.offsets.start).fold(offsets.end, i64::min);
+        let deleted = lineage.epochs.first().map_or(0, |(_, start)| *start).max(self.expired_end);
+        let first = readable.min(deleted).max(offsets.start);
+        let whole = spans().filter(|span| span.offsets.end == span.segment.offsets.end);
+        whole.map(|span| span.segment.stamp.log_start_offset).fold(first, i64::max)
     }
 
     /// Whether a folder in the store is certainly the remains of a deleted segment.

@@ -17,6 +17,8 @@ use proxy::FaultyS3;
 
 pub(crate) const CHECKS: &[Check] = &[
     Check::new("tiered", "kafka-tools", Needs::Program, kafka_tools),
+    Check::new("tiered", "kafka-scenarios", Needs::Program, kafka_scenarios),
+    Check::new("tiered", "log-start-after-kill", Needs::Program, log_start_after_kill),
     Check::new("tiered", "unclean-election", Needs::Program, unclean_election),
     Check::new("tiered", "faulty-s3", Needs::Program, faulty_s3),
 ];
@@ -138,6 +140,43 @@ fn kafka_tools(stage: &Stage<'_>) -> Verdict {
     let replayed =
         stage.run(stage.peers.broker_jvm(&source.to_string_lossy())?.arg(it.cluster.bootstrap()), "")?;
     expect_all(&replayed.stdout, &last_tiered.lines().collect::<Vec<_>>())
+}
+
+fn kafka_scenarios(stage: &Stage<'_>) -> Verdict {
+    let it = Tiered::in_folder(stage, 3)?;
+    let source = stage.file("Scenarios.java", include_str!("Scenarios.java"))?;
+    stage.run(stage.peers.broker_jvm(&source.to_string_lossy())?.arg(it.cluster.bootstrap()), "").map(drop)
+}
+
+/// A killed leader has the log start of its last checkpoint, and `__remote_log_metadata` comes back after it. A
+/// consumer that was sent to the expired records meanwhile would be reset to the end.
+fn log_start_after_kill(stage: &Stage<'_>) -> Verdict {
+    let mut it = Tiered::in_folder(stage, 3)?;
+    it.klamm("partition reassign -t t --to 1 -r 1 -x", "")?;
+    it.klamm("produce t -p 0", &lines(0..1000))?;
+    let start = it.evicted(1, 0, 0)?;
+    it.klamm("config set --topic __remote_log_metadata min.insync.replicas=1", "")?;
+    it.klamm("partition reassign -t __remote_log_metadata --to 2 -r 1 -x", "")?;
+    it.klamm("config set --topic t retention.bytes=1", "")?;
+    let store = stage.scratch().join(CLUSTER_ID);
+    until("an empty store", || Ok(names(&store).iter().all(|folder| names(&store.join(folder)).is_empty())))?;
+    it.cluster.stop(2)?;
+    it.cluster.kill(1)?;
+    it.cluster.start(1)?;
+    let mut kcat = Command::new(stage.peers.kcat()?);
+    kcat.args(["-C", "-b", it.cluster.folder(1).address(), "-t", "t", "-p", "0", "-o", "beginning", "-e"]);
+    let (log, mut is_back) = (it.cluster.folder(1).log(), false);
+    let read = stage.run_beside(&mut kcat, || {
+        if !is_back && fs::read_to_string(&log)?.contains("t-0: cannot") {
+            is_back = true;
+            it.cluster.start(2)?;
+        }
+        Ok(())
+    })?;
+    let read = read.successful("kcat")?.stdout;
+    expect(read == lines(start as u32..1000), "the retained records", || {
+        format!("{} records", read.lines().count())
+    })
 }
 
 /// The store keeps the segments of a leader whose records were lost. Nobody may read them, and the old leader
