@@ -16,7 +16,7 @@ pub const INDEX_ENTRIES_PENDING_MAX: usize = 32;
 pub const CHECKPOINT_BYTES_MAX: u64 = 256 << 20;
 
 /// From this many logs on, a directory saves work on each: a clean stop writes their summaries, new folders
-/// are synced together, and unchanged high watermarks are not written again.
+/// are synced together, and neither a deletion nor unchanged high watermarks rewrite a checkpoint.
 pub const MANY_LOGS: usize = 256;
 
 /// A segment of this size or more has disk blocks reserved ahead of its end: an eighth of its size.

@@ -61,7 +61,7 @@ impl OpenFiles {
     }
 
     pub(crate) fn admit(&self, file: &Arc<SegmentFile>) {
-        self.queue.lock().push_back(Arc::downgrade(file));
+        enqueue(&mut self.queue.lock(), Arc::downgrade(file));
         self.close_beyond(self.limit);
     }
 
@@ -94,6 +94,15 @@ impl OpenFiles {
         }
         surplus.len()
     }
+}
+
+/// Deleted files leave the queue before it grows, so its size follows the open files and not the limit.
+fn enqueue(queue: &mut VecDeque<Weak<SegmentFile>>, file: Weak<SegmentFile>) {
+    if queue.len() == queue.capacity() {
+        queue.retain(|file| file.strong_count() > 0);
+        queue.reserve(queue.len());
+    }
+    queue.push_back(file);
 }
 
 fn take_surplus(queue: &mut VecDeque<Weak<SegmentFile>>, limit: usize) -> Vec<Arc<SegmentFile>> {
@@ -184,5 +193,30 @@ impl Disk for SparingDisk {
 
     fn open_files_max(&self) -> u64 {
         self.disk.open_files_max()
+    }
+
+    fn many_logs(&self) -> usize {
+        self.disk.many_logs()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::RealDisk;
+    use crate::files::Home;
+    use crate::names::FileKind;
+
+    #[test]
+    fn files_that_are_gone_do_not_pile_up_below_the_limit() {
+        let (folder, files) = (tempfile::tempdir().unwrap(), OpenFiles::new(1 << 20));
+        let home = Home::new(Arc::new(RealDisk), files.clone(), folder.path().to_owned());
+        let kept = SegmentFile::new(&home, 0, FileKind::Log);
+        kept.handle_or_create().unwrap();
+        for _ in 0..1000 {
+            SegmentFile::new(&home, 1, FileKind::Log).handle_or_create().unwrap();
+        }
+        assert_eq!(files.count(), 1);
+        assert!(files.queue.lock().len() < 20);
     }
 }

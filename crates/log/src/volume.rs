@@ -9,7 +9,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::SeqCst};
 
 use parking_lot::Mutex;
 
-use crate::bounds::MANY_LOGS;
 use crate::disk::Disk;
 use crate::error::{SYNC, StorageError};
 
@@ -106,7 +105,7 @@ impl Volume {
 
     /// Syncs the volume if many logs are new, so that their first appends need no sync each.
     pub(crate) fn sync_topic_ids(&self, disk: &dyn Disk) -> Result<(), StorageError> {
-        match self.reports_errors && self.unsynced_topic_ids.load(SeqCst) >= MANY_LOGS {
+        match self.reports_errors && self.unsynced_topic_ids.load(SeqCst) >= disk.many_logs() {
             true => self.sync(disk),
             false => Ok(()),
         }

@@ -229,3 +229,30 @@ fn checkpoints_are_written_only_when_they_have_to_change() {
         assert_eq!(read_offsets(&disk, Path::new(name)).unwrap()[&partition(4)], 3);
     }
 }
+
+#[test]
+fn a_deletion_rewrites_no_checkpoint_and_leaves_nothing_to_the_next_partition_of_its_name() {
+    for (crashes_between, is_full) in [(false, false), (true, false), (true, true)] {
+        let disk = SimulatedDisk::seeded(1);
+        let mut dirs = fill(formatted(&disk, &["/a"]));
+        create(&dirs, COUNT);
+        log(&dirs, 5).flush(6).unwrap();
+        dirs.checkpoint_offsets().and_then(|()| dirs.checkpoint_high_watermarks()).unwrap();
+        disk.inject(Fault::always(Operation::Write, "offset-checkpoint", ErrorKind::Other));
+        assert!(dirs.delete_all(&[partition(5)].into(), 0).is_empty());
+        create(&dirs, COUNT + 1);
+        disk.heal();
+        if is_full {
+            disk.inject(Fault::always(Operation::Write, "offset-checkpoint", ErrorKind::StorageFull));
+        }
+        if crashes_between {
+            dirs = restart(&disk).0;
+            disk.heal();
+        }
+        let replica = create(&dirs, 5);
+        (0..3).for_each(|_| append(&replica, "new"));
+        replica.log.flush(3).unwrap();
+        let log = log(&restart(&disk).0, 5);
+        assert_eq!((log.log_start_offset(), log.high_watermark(), log.log_end_offset()), (0, 0, 3));
+    }
+}

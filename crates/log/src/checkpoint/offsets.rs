@@ -88,7 +88,7 @@ impl OffsetTable {
         kept
     }
 
-    fn entries(&self) -> impl Iterator<Item = (&str, i32, i64)> {
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (&str, i32, i64)> {
         self.0.iter().flat_map(|(topic, offsets)| {
             offsets.iter().map(|(index, offset)| (topic.as_str(), *index, *offset))
         })

@@ -6,6 +6,7 @@
 //! Several threads write them. A writer holds the lock from gathering the offsets until they are written, so
 //! that older offsets never replace newer ones.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -26,6 +27,8 @@ pub(super) struct Checkpoints {
     pub(super) log_starts: Checkpoint,
     pub(super) high_watermarks: Checkpoint,
     pub(super) compacted_to: Checkpoint,
+    /// Deleted partitions that may still have entries. A start drops those of partitions without a folder.
+    pub(super) deleted: BTreeSet<TopicPartition>,
 }
 
 /// A checkpoint file, which is read at most once.
@@ -83,6 +86,7 @@ impl Checkpoints {
             log_starts: file(LOG_START_OFFSET_CHECKPOINT),
             high_watermarks: file(REPLICATION_OFFSET_CHECKPOINT),
             compacted_to: file(CLEANER_OFFSET_CHECKPOINT),
+            deleted: BTreeSet::new(),
         }
     }
 
@@ -117,12 +121,22 @@ impl Checkpoints {
         disk: &dyn Disk,
         is_gone: impl Fn(&TopicPartition) -> bool,
     ) -> Result<(), StorageError> {
-        let Self { recovery_points, log_starts, high_watermarks, compacted_to } = self;
+        let Self { recovery_points, log_starts, high_watermarks, compacted_to, .. } = self;
         for checkpoint in [recovery_points, log_starts, high_watermarks, compacted_to] {
             let kept = checkpoint.read(disk)?.without(&is_gone);
             checkpoint.write_if_changed(disk, kept)?;
         }
         Ok(())
+    }
+
+    /// Removes the entries of [`Self::deleted`].
+    pub(super) fn forget_deleted(&mut self, disk: &dyn Disk) -> Result<(), StorageError> {
+        if self.deleted.is_empty() {
+            return Ok(());
+        }
+        let deleted = std::mem::take(&mut self.deleted);
+        let forgotten = self.forget(disk, |name| deleted.contains(name));
+        forgotten.inspect_err(|_| self.deleted = deleted)
     }
 
     /// Returns the content of all four.
@@ -146,6 +160,13 @@ pub(super) struct Offsets {
 }
 
 impl Offsets {
+    /// Returns the partition of each entry.
+    pub(super) fn names(&self) -> impl Iterator<Item = TopicPartition> {
+        let tables = [&self.recovery_points, &self.log_starts, &self.high_watermarks, &self.compacted_to];
+        let entries = tables.into_iter().flat_map(|table| table.entries());
+        entries.map(|(topic, index, _)| TopicPartition::new(topic, index))
+    }
+
     pub(super) fn opening(
         &self,
         partition: &TopicPartition,

@@ -165,9 +165,11 @@ impl LogDirs {
             current.insert(&name.topic, name.partition, 0);
         }
         let mut checkpoints = directory.checkpoints();
-        match checkpoints.forget(&*self.disk, |name| name != except && current.get(name).is_none()) {
-            // Nothing is written to a new log of such a name either, before the next checkpoint leaves them
-            // out.
+        let offsets = checkpoints.load(&*self.disk)?;
+        checkpoints.deleted =
+            offsets.names().filter(|name| name != except && current.get(name).is_none()).collect();
+        match checkpoints.forget_deleted(&*self.disk) {
+            // They are removed before a new log takes one of the names.
             Err(error) if error.is_full() => {
                 tracing::warn!(%error, "the disk is full: checkpoints keep entries of deleted partitions")
             }

@@ -308,13 +308,16 @@ impl LogDirs {
         if self.get(partition).is_none() {
             self.rename_namesakes_to_stray(|name| name == partition, now_ms);
         }
-        let mut contents = self.contents.write();
-        contents.check_unused(partition)?;
+        self.contents.read().check_unused(partition)?;
         let directory = match directory {
             Some(id) => self.online().find(|directory| directory.id() == Some(id)),
             None => self.choose_directory(),
         };
         let directory = Arc::clone(directory.ok_or(CreateError::NoDirectory)?);
+        // Checkpoints are locked before the contents.
+        self.free_name(&directory, partition)?;
+        let mut contents = self.contents.write();
+        contents.check_unused(partition)?;
         let name = folder_name(partition, FolderKind::Current, 0);
         let replica = self.make_folder(directory, &name, topic_id, config, 0, now_ms)?;
         contents.replicas.insert(partition.clone(), replica.clone());

@@ -166,6 +166,7 @@ impl LogDirs {
         future.log.advance_log_start(current.log.log_start_offset());
         future.log.note_gap_of(&current.log);
         future.log.flush(i64::MAX)?;
+        self.free_name(&future.directory, partition)?;
         let name = folder_name(partition, FolderKind::Current, 0);
         self.on(&future.directory, future.log.rename(&future.directory.path().join(name)))?;
         self.on(&future.directory, future.log.sync_names())?;

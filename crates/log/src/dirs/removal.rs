@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use klamm_protocol::Uuid;
 
 use super::{FailedReplica, LogDirectory, LogDirs, Replica};
-use crate::error::StorageError;
+use crate::error::{SYNC, StorageError};
 use crate::names::{FolderKind, TopicPartition, folder_name};
 
 impl LogDirs {
@@ -21,19 +21,43 @@ impl LogDirs {
         Ok(!directories.is_empty())
     }
 
-    /// The same for many, whose checkpoints are written once. Goes on with the others where one cannot be
-    /// deleted; returns what the disk refused.
+    /// The same for many. Goes on with the others where one cannot be deleted; returns what the disk refused.
     pub fn delete_all(&self, partitions: &BTreeSet<TopicPartition>, now_ms: i64) -> Vec<StorageError> {
-        let mut directories = Vec::new();
         let mut errors = Vec::new();
         for partition in partitions {
             match self.take_out(partition, now_ms) {
-                Ok(taken) => directories.extend(taken),
+                Ok(taken) => {
+                    taken.iter().for_each(|it| _ = it.checkpoints().deleted.insert(partition.clone()))
+                }
                 Err(error) => errors.push(error),
             }
         }
-        errors.extend(self.forget(&directories, |name| partitions.contains(name)).err());
+        errors.extend(self.online().filter_map(|it| self.on(it, self.settle_deletions(it)).err()));
         errors
+    }
+
+    /// Among many logs only the renames are made durable. The checkpoints follow with their next write, or
+    /// before a name is used again.
+    fn settle_deletions(&self, directory: &LogDirectory) -> Result<(), StorageError> {
+        let (mut checkpoints, path) = (directory.checkpoints(), directory.path());
+        let are_many = directory.replica_count().load(Ordering::Relaxed) >= self.disk.many_logs();
+        match are_many && !checkpoints.deleted.is_empty() {
+            true => self.disk.sync_dir(path).map_err(|e| StorageError::new(SYNC, path, e)),
+            false => checkpoints.forget_deleted(&*self.disk),
+        }
+    }
+
+    /// Removes a deleted partition from a directory's checkpoints, before another log takes its name there.
+    pub(super) fn free_name(
+        &self,
+        directory: &Arc<LogDirectory>,
+        partition: &TopicPartition,
+    ) -> Result<(), StorageError> {
+        let mut checkpoints = directory.checkpoints();
+        match checkpoints.deleted.contains(partition) {
+            true => self.on(directory, checkpoints.forget_deleted(&*self.disk)),
+            false => Ok(()),
+        }
     }
 
     /// Returns the directories that had something of the partition.

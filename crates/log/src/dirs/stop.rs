@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{LogDirectory, LogDirs, Replica, in_parallel};
-use crate::bounds::MANY_LOGS;
 use crate::checkpoint::OffsetTable;
 use crate::error::StorageError;
 use crate::log::Log;
@@ -103,7 +102,7 @@ impl LogDirs {
         let mut logs = Vec::new();
         self.visit_logs(directory, |_, log| logs.push(Arc::clone(log)));
         logs.extend(futures.map(|future| Arc::clone(&future.log)));
-        let (volume, are_many) = (self.volume(directory), logs.len() >= MANY_LOGS);
+        let (volume, are_many) = (self.volume(directory), logs.len() >= self.disk.many_logs());
         let changed = logs.iter().filter(|log| log.is_changed()).count();
         let together = (are_many || changed >= CHANGED_LOGS_FOR_VOLUME_SYNC) && volume.reports_errors();
         // Closing raises the recovery points before the volume is synced: no checkpoint may record them yet.
@@ -141,6 +140,7 @@ impl LogDirs {
         });
         checkpoints.recovery_points.write(&*self.disk, recovery_points)?;
         checkpoints.log_starts.write(&*self.disk, log_starts)?;
+        checkpoints.forget_deleted(&*self.disk)?;
         drop(checkpoints);
         self.write_compacted_to(directory)
     }
@@ -148,7 +148,7 @@ impl LogDirs {
     fn write_high_watermarks(&self, directory: &Arc<LogDirectory>) -> Result<(), StorageError> {
         let checkpoint = &mut directory.checkpoints().high_watermarks;
         let offsets = self.offsets_in(directory, |log| Some(log.high_watermark()));
-        match offsets.len() >= MANY_LOGS {
+        match offsets.len() >= self.disk.many_logs() {
             true => checkpoint.write_if_changed(&*self.disk, offsets),
             false => checkpoint.write(&*self.disk, offsets),
         }

@@ -72,6 +72,11 @@ pub trait Disk: Send + Sync + fmt::Debug {
     fn open_files_max(&self) -> u64 {
         u64::MAX
     }
+
+    /// Returns [`MANY_LOGS`](crate::bounds::MANY_LOGS). A simulation lowers it, to take those paths with few logs.
+    fn many_logs(&self) -> usize {
+        crate::bounds::MANY_LOGS
+    }
 }
 
 /// An open file, shareable between threads.
