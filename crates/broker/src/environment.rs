@@ -40,6 +40,11 @@ pub trait Executors: Send + Sync {
     fn disk_threads(&self, wanted: usize) -> usize {
         wanted
     }
+    /// Returns the size from which a follower's fetch session is too large to read whole for each fetch. A
+    /// simulation lowers it, to take those paths with few partitions.
+    fn large_session_partitions(&self) -> usize {
+        crate::limits::LARGE_SESSION_PARTITIONS
+    }
     /// Runs work that waits on the disk, away from the threads that run tasks.
     fn run_blocking(&self, work: Box<dyn FnOnce() + Send>);
 }

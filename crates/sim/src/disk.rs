@@ -29,6 +29,8 @@ pub(crate) struct ProcessDisk {
     pub(crate) plants: Plants,
     /// Whose machine it is.
     pub(crate) node: usize,
+    /// See [`Machine::is_crowded`](crate::machine::Machine::is_crowded).
+    pub(crate) is_crowded: bool,
 }
 
 impl std::fmt::Debug for ProcessDisk {
@@ -107,7 +109,11 @@ impl Disk for ProcessDisk {
     }
 
     fn open_files_max(&self) -> u64 {
-        self.disk.open_files_max()
+        if self.is_crowded { 16 } else { self.disk.open_files_max() }
+    }
+
+    fn many_logs(&self) -> usize {
+        if self.is_crowded { 1 } else { self.disk.many_logs() }
     }
 }
 

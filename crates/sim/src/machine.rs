@@ -52,6 +52,8 @@ pub(crate) struct Machine {
     pub(crate) listen: Option<String>,
     /// The remote store, if the node has tiered storage.
     pub(crate) store: Option<Arc<dyn RemoteStore>>,
+    /// Whether the node treats its few partitions as many: it parks them, closes their files and summarizes them.
+    pub(crate) is_crowded: bool,
     /// The running process, or the last one.
     pub(crate) process: Arc<Process>,
 }
@@ -120,14 +122,26 @@ impl Machine {
             disk: Arc::new(self.view()),
             clock: Arc::new(self.clock.clone()),
             random: Arc::new(self.dice.clone()),
-            executors: Arc::new(OneThread { process, dice: self.dice.clone(), disk_delay_ms_max }),
+            executors: Arc::new(OneThread {
+                process,
+                dice: self.dice.clone(),
+                disk_delay_ms_max,
+                is_crowded: self.is_crowded,
+            }),
             log_level: Arc::default(),
         }
     }
 
     fn view(&self) -> ProcessDisk {
         let (process, plants) = (self.process.clone(), self.plants.clone());
-        ProcessDisk { disk: self.disk.clone(), process, trace: self.trace.clone(), plants, node: self.node }
+        ProcessDisk {
+            disk: self.disk.clone(),
+            process,
+            trace: self.trace.clone(),
+            plants,
+            node: self.node,
+            is_crowded: self.is_crowded,
+        }
     }
 
     /// Where a partition's replica is on this machine, if it has one.

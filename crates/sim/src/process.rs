@@ -219,6 +219,8 @@ pub(crate) struct OneThread {
     pub(crate) dice: Dice,
     /// The longest wait in milliseconds.
     pub(crate) disk_delay_ms_max: Arc<AtomicU64>,
+    /// See [`Machine::is_crowded`](crate::machine::Machine::is_crowded).
+    pub(crate) is_crowded: bool,
 }
 
 impl Executors for OneThread {
@@ -232,6 +234,10 @@ impl Executors for OneThread {
 
     fn disk_threads(&self, _: usize) -> usize {
         1
+    }
+
+    fn large_session_partitions(&self) -> usize {
+        if self.is_crowded { 1 } else { usize::MAX }
     }
 
     fn run_blocking(&self, work: Box<dyn FnOnce() + Send>) {

@@ -348,6 +348,7 @@ pub(crate) fn machine(seed: u64, node: usize, workload: &Workload, plants: &Plan
         settings,
         listen: (layout.shape == Shape::One).then(|| broker_address(node)),
         store: store.clone().map(|store| Arc::new(store) as _),
+        is_crowded: Dice::new(seed, "crowded").percent(33),
         process: Arc::default(),
         dice,
     }

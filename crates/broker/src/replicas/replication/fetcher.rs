@@ -16,9 +16,7 @@ use klamm_replica::{FetchKey, Fetcher, FetcherRequest, Position};
 use super::answers::{self, Followed};
 use super::fetchers::{Change, Slot, key_of};
 use crate::broker::Broker;
-use crate::limits::{
-    FETCHER_BUFFER_BYTES_MAX, LARGE_SESSION_PARTITIONS, PEER_FRAME_BYTES_MAX, REPLICA_RETRY_MS_MIN,
-};
+use crate::limits::{FETCHER_BUFFER_BYTES_MAX, PEER_FRAME_BYTES_MAX, REPLICA_RETRY_MS_MIN};
 use crate::peers::{PeerConnection, PeerError};
 
 /// A fetcher at work.
@@ -164,7 +162,8 @@ impl Task {
         if let Some(due_ms) = self.fetcher.next_due_ms(now_ms) {
             request.max_wait_ms = (due_ms - now_ms).min(request.max_wait_ms.into()) as i32;
         }
-        let is_small = self.fetcher.session_len() < LARGE_SESSION_PARTITIONS;
+        let is_small =
+            self.fetcher.session_len() < self.broker.environment().executors.large_session_partitions();
         let answer = tokio::select! {
             biased;
             answer = connection.call_frame(&request, timeout) => answer?,

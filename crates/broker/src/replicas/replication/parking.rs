@@ -18,7 +18,7 @@ use tokio::sync::Notify;
 
 use super::fetchers::spread;
 use crate::broker::Broker;
-use crate::limits::{LARGE_SESSION_PARTITIONS, NEW_LEADERSHIP_MS, NEW_LEADERSHIP_WAIT_MS_MAX};
+use crate::limits::{NEW_LEADERSHIP_MS, NEW_LEADERSHIP_WAIT_MS_MAX};
 use crate::replicas::partition::Waiting;
 
 /// The large sessions of all followers.
@@ -73,7 +73,8 @@ impl Parking {
         let mut parked = session.parked.lock();
         let mut spots = std::mem::take(&mut *session.changes.spots.lock());
         spots.extend(parked.keys().take_while(|(due_ms, _)| *due_ms <= now_ms));
-        session.has_many_returns.store(spots.len() >= LARGE_SESSION_PARTITIONS, Ordering::Relaxed);
+        let are_many = spots.len() >= broker.environment().executors.large_session_partitions();
+        session.has_many_returns.store(are_many, Ordering::Relaxed);
         spots.iter().for_each(|spot| drop(parked.remove(spot)));
         let key =
             |(_, key): Spot| PartitionKey { topic: TopicKey::Id(key.topic_id), partition: key.partition };
@@ -85,7 +86,7 @@ impl Parking {
         let (session_id, began_ms) = (plan.session_id(), broker.environment().clock.monotonic_ms());
         let mut sessions = self.sessions.lock();
         if session_id != 0
-            && plan.partitions.len() >= LARGE_SESSION_PARTITIONS
+            && plan.partitions.len() >= broker.environment().executors.large_session_partitions()
             && !sessions.contains_key(&session_id)
         {
             broker.fetch_sessions().remove_abandoned_by_followers(began_ms);
