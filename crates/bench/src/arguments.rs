@@ -83,7 +83,7 @@ pub(crate) struct Arguments {
 pub(crate) enum Floor {
     /// Frames, checksums, appends
     #[command(hide = true)]
-    NullBroker { address: SocketAddr, data: PathBuf, expired: Option<Expired> },
+    NullBroker { address: SocketAddr, data: PathBuf, expired: Option<Expired>, reader: Option<SocketAddr> },
     /// Canned heads and the contents of a file
     #[command(hide = true)]
     SendfileLoop { address: SocketAddr, file: PathBuf },

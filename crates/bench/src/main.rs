@@ -45,7 +45,9 @@ fn main() -> ExitCode {
 
 fn run(arguments: &Arguments) -> Result<()> {
     match &arguments.floor {
-        Some(Floor::NullBroker { address, data, expired }) => target::null::serve(*address, data, *expired),
+        Some(Floor::NullBroker { address, data, expired, reader }) => {
+            target::null::serve(*address, data, *expired, *reader)
+        }
         Some(Floor::SendfileLoop { address, file }) => target::sendfile::serve(*address, file),
         Some(Floor::ClientLoad(load)) => load.run(),
         None if arguments.list => {

@@ -26,6 +26,7 @@ pub(super) fn scenarios() -> [Scenario; 2] {
         Metric::new("KiB/partition").absolute(AtMost(10.0)),
         Metric::new("stop s"),
         Metric::new("start s").absolute(AtMost(5.0)),
+        Metric::new("start after SIGKILL s"),
     ];
     let replicated = [
         Metric::new("KiB/replica"),
@@ -37,7 +38,7 @@ pub(super) fn scenarios() -> [Scenario; 2] {
         scenario(
             "many-partitions",
             "200,000 partitions (Kafka: 15,000; quick: a tenth) in topics of 1,000 get a record each; then the \
-             medians of one more record and one more topic, a clean stop, and a start until all partitions answer",
+             medians of one more record and one more topic, a clean stop, and starts until all partitions answer",
             &single,
             run_single,
         ),
@@ -71,6 +72,8 @@ fn run_single(stage: &Stage<'_>) -> Result<Figures> {
     let count = if stage.target == Target::Kafka { 15 } else { 200 };
     let (topics, mut figures) = fill(stage, &[node.address()], &[node.pid()], count)?;
     figures.push(seconds(|| node.stop())?);
+    figures.push(partitions::start(&mut node, stage, &topics)?);
+    node.kill()?;
     figures.push(partitions::start(&mut node, stage, &topics)?);
     stage.shared.delete_at_the_end([node.into_folder()?]);
     Ok(Figures::new(figures))

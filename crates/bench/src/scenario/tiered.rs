@@ -23,7 +23,7 @@ const LOOK: Duration = Duration::from_millis(10);
 const COPY_TIME_MAX: Duration = Duration::from_secs(300);
 const TOPIC: &[(&str, &str)] =
     &[("segment.bytes", "134217728"), ("local.retention.bytes", "0"), ("retention.bytes", "-1")];
-const METRICS: [&str; 9] = [
+const METRICS: [&str; 10] = [
     "copy CPU s/GB",
     "copy MB/s",
     "copy peak MiB",
@@ -33,6 +33,7 @@ const METRICS: [&str; 9] = [
     "tail p99 ms, alone",
     "tail p99 ms, copying",
     "tail p99 ms, reading",
+    "tail p99 ms, reading locally",
 ];
 
 pub(super) fn scenario() -> Scenario {
@@ -67,22 +68,30 @@ fn run(stage: &Stage<'_>) -> Result<Figures> {
     let (node, bytes) = (&stage.fresh(&settings)?, stage.scale.fetched_topic_bytes);
     let batch = PreparedBatch::new(BatchShape::filling(64 << 10, 1 << 10));
     let filled = |topic: &Topic| fill(node, topic, &batch, bytes).map(|_| rustix::fs::sync());
+    let beside_reads_of = |topic: &Topic| {
+        tail_beside(stage, node, stage.scale.counted, |tally| {
+            (0..).take_while(|_| !tally.is_stopped()).try_for_each(|_| read(node, topic, &batch))
+        })
+    };
     let (copying, reading, beside_reads) = stage.with_topic(node, 1, TOPIC, |topic| {
         filled(topic)?;
         let copying = cost(node, bytes, || copy(node, topic))?;
         let reading = cost(node, bytes, || read(node, topic, &batch))?;
-        let read_on = |tally: &Tally| {
-            (0..).take_while(|_| !tally.is_stopped()).try_for_each(|_| read(node, topic, &batch))
-        };
-        Ok((copying, reading, tail_beside(stage, node, stage.scale.counted, read_on)?))
+        Ok((copying, reading, beside_reads_of(topic)?))
     })?;
     let tails = stage.with_topic(node, 1, TOPIC, |topic| {
         filled(topic)?;
         let alone = tail_beside(stage, node, stage.scale.counted, |_| Ok(()))?;
+        let beside_local_reads = beside_reads_of(topic)?;
         let copy_time = Duration::from_secs_f64(bytes as f64 / 1e6 / copying[1]);
-        Ok([alone, tail_beside(stage, node, copy_time, |_| copy(node, topic))?, beside_reads])
+        Ok([
+            alone,
+            tail_beside(stage, node, copy_time, |_| copy(node, topic))?,
+            beside_reads,
+            beside_local_reads,
+        ])
     })?;
-    Ok(Figures::new([copying, reading, tails].concat()))
+    Ok(Figures::new([&copying[..], &reading, &tails].concat()))
 }
 
 /// Returns the node's CPU seconds per GB, the rate, and its largest resident memory during the work.

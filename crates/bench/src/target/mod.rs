@@ -9,6 +9,7 @@ pub(crate) mod segments;
 pub(crate) mod sendfile;
 
 use std::fmt;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -73,9 +74,14 @@ impl Launcher {
     }
 
     /// Starts a null broker with retention; `expired` names a [`segments::Expired`].
-    pub(crate) fn launch_null_with_retention(&self, expired: &'static str) -> Result<Node> {
+    pub(crate) fn launch_null_with_retention(
+        &self,
+        expired: &str,
+        reader: Option<SocketAddr>,
+    ) -> Result<Node> {
         let mut node = Node::create(self, Target::Null, (&Places::free(1)?, 0), &[])?;
-        node.arguments.push(expired);
+        node.arguments.push(expired.to_owned());
+        node.arguments.extend(reader.map(|address| address.to_string()));
         node.start(self)?;
         Ok(node)
     }

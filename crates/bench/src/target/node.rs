@@ -27,7 +27,7 @@ pub(crate) struct Node {
     address: SocketAddr,
     tls: Option<Endpoint>,
     /// Added to the command line.
-    pub(super) arguments: Vec<&'static str>,
+    pub(super) arguments: Vec<String>,
     process: Option<Child>,
 }
 

@@ -35,14 +35,21 @@ pub(super) fn command(address: SocketAddr, data: &Path) -> Result<Command> {
 }
 
 /// Serves until the process is ended.
-pub(crate) fn serve(address: SocketAddr, data: &Path, expired: Option<Expired>) -> Result<()> {
+pub(crate) fn serve(
+    address: SocketAddr,
+    data: &Path,
+    expired: Option<Expired>,
+    reader: Option<SocketAddr>,
+) -> Result<()> {
     let listener = TcpListener::bind(address)?;
     let runtimes = (0..THREADS).map(|_| runtime()).collect::<Result<Vec<_>>>()?;
     for next in runtimes.iter().cycle() {
         let (stream, peer) = listener.accept()?;
         stream.set_nodelay(true)?;
         stream.set_nonblocking(true)?;
-        let ring = expired.map(|expired| Segments::new(data.join(peer.port().to_string()), expired));
+        let reader = reader.map(std::net::TcpStream::connect).transpose()?;
+        reader.iter().try_for_each(|reader| reader.set_nodelay(true))?;
+        let ring = expired.map(|expired| Segments::new(data.join(peer.port().to_string()), expired, reader));
         let partitions = Partitions { ring, folder: data.to_owned(), files: HashMap::new() };
         next.spawn(async move {
             // How a connection ends concerns nobody here; the driver notices what it misses.

@@ -1,10 +1,15 @@
 //! Retention for the null broker: the experiment on what recycled segment files would save.
 //!
 //! A connection writes to a ring of files. The oldest is either removed and created anew, as a broker does
-//! it, or overwritten in place. Klamm does not recycle; the test below shows one of the reasons.
+//! it, or overwritten in place. With a reader the ring takes a record's whole path: each batch is also sent
+//! from its file, and full segments are synced. A recycled file has to be sent by copying; the test below
+//! shows why.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
+use std::net::TcpStream;
+use std::ops::Range;
+use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
 /// The size of a segment.
@@ -25,20 +30,37 @@ pub(super) struct Segments {
     rolled: usize,
     /// The active segment, and the bytes written to it.
     active: Option<(File, usize)>,
+    reader: Option<TcpStream>,
+    copied: Vec<u8>,
 }
 
 impl Segments {
-    pub(super) fn new(stem: PathBuf, expired: Expired) -> Self {
-        Self { stem, expired, rolled: 0, active: None }
+    pub(super) fn new(stem: PathBuf, expired: Expired, reader: Option<TcpStream>) -> Self {
+        Self { stem, expired, rolled: 0, active: None, reader, copied: Vec::new() }
     }
 
     pub(super) fn append(&mut self, batch: &[u8]) -> io::Result<()> {
         let (mut file, written) = match self.active.take() {
             Some(active) if active.1 < SEGMENT_BYTES => active,
+            Some((full, _)) if self.reader.is_some() => (full.sync_data().and_then(|()| self.roll())?, 0),
             _ => (self.roll()?, 0),
         };
         file.write_all(batch)?;
+        self.send(&file, written as u64..(written + batch.len()) as u64)?;
         self.active = Some((file, written + batch.len()));
+        Ok(())
+    }
+
+    fn send(&mut self, file: &File, mut range: Range<u64>) -> io::Result<()> {
+        let Some(reader) = &mut self.reader else { return Ok(()) };
+        if self.expired == Expired::Recycled {
+            self.copied.resize((range.end - range.start) as usize, 0);
+            file.read_exact_at(&mut self.copied, range.start)?;
+            return reader.write_all(&self.copied);
+        }
+        while let left @ 1.. = (range.end - range.start) as usize {
+            rustix::fs::sendfile(&*reader, file, Some(&mut range.start), left)?;
+        }
         Ok(())
     }
 
@@ -48,13 +70,13 @@ impl Segments {
             fs::remove_file(&path)?;
         }
         self.rolled += 1;
-        File::options().create(true).write(true).truncate(false).open(path)
+        File::options().create(true).read(true).write(true).truncate(false).open(path)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::net::{TcpListener, TcpStream};
+    use std::net::TcpListener;
 
     use super::*;
 
@@ -63,7 +85,7 @@ mod tests {
     fn recycling_changes_the_bytes_that_a_slow_reader_was_sent() -> io::Result<()> {
         for (expired, expected) in [(Expired::Removed, "old"), (Expired::Recycled, "new")] {
             let folder = tempfile::tempdir()?;
-            let mut segments = Segments::new(folder.path().join("log"), expired);
+            let mut segments = Segments::new(folder.path().join("log"), expired, None);
             segments.roll()?.write_all("old".repeat(1000).as_bytes())?;
             let listener = TcpListener::bind("127.0.0.1:0")?;
             let reader = TcpStream::connect(listener.local_addr()?)?;
