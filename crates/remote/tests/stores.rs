@@ -96,3 +96,18 @@ fn wrong_settings_are_named() {
         assert!(error.contains(part), "{setting:?}: {error}");
     }
 }
+
+#[tokio::test]
+async fn gcs_gets_a_token_signed_with_the_service_accounts_key() {
+    let pem = include_str!("../../net/tests/tls/stores/server-pkcs1.pem");
+    let key = &pem[pem.find("-----BEGIN RSA").unwrap()..];
+    let (file, (url, request)) = (tempfile::NamedTempFile::new().unwrap(), refusing_server());
+    let account = format!("{{\"private_key\":{key:?},\"private_key_id\":\"1\",\"client_email\":\"broker\"}}");
+    fs::write(&file, format!("\u{feff}{account}\r\n")).unwrap();
+    let path = file.path().to_str().unwrap();
+    let store = open(&[("store", "gcs"), ("bucket", "b"), ("endpoint", &url), ("credentials.file", path)]);
+    let error = store.unwrap().get("key", 0..1).await.unwrap_err().to_string();
+    let head = request.join().unwrap();
+    assert!(head.starts_with("GET /b/key ") && head.contains("Bearer eyJ"), "{head}");
+    assert!(error.contains("403") && !error.contains("eyJ"), "{error}");
+}
