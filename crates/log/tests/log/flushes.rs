@@ -1,0 +1,113 @@
+//! Flushes and group commit.
+
+use super::*;
+
+#[test]
+fn a_roll_or_many_records_make_a_flush_due() {
+    let (_, log) = new_log(small());
+    append(&log, batch(0, &["0123456789"])).unwrap();
+    append(&log, batch(0, &["0123456789"])).unwrap();
+    assert_eq!(append(&log, batch(0, &["0123456789"])).unwrap().flush_due, FlushDue::UpTo(2));
+    log.set_config(Arc::new(LogConfig { flush_messages: 2, ..LogConfig::default() }));
+    log.flush(3).unwrap();
+    assert_eq!(append(&log, batch(0, &["a"])).unwrap().flush_due, FlushDue::No);
+    assert_eq!(append(&log, batch(0, &["b"])).unwrap().flush_due, FlushDue::BeforeAnswer(5));
+    log.set_config(Arc::new(LogConfig { flush_ms: 100, ..LogConfig::default() }));
+    assert!(!log.is_flush_overdue(99) && log.is_flush_overdue(100));
+    log.flush(5).unwrap();
+    assert!(!log.is_flush_overdue(i64::MAX));
+}
+
+#[test]
+fn those_who_wait_share_a_flush() {
+    let (_, log) = new_log(LogConfig::default());
+    let log = Arc::new(log);
+    let flusher = Flusher::new();
+    let done = Arc::new(AtomicUsize::new(0));
+    for n in 1..=10 {
+        append(&log, batch(0, &["a"])).unwrap();
+        let done = Arc::clone(&done);
+        flusher.register(
+            &log,
+            n,
+            Box::new(move |result| {
+                assert_eq!(result.unwrap(), 10);
+                done.fetch_add(1, Ordering::Relaxed);
+            }),
+        );
+    }
+    assert_eq!((done.load(Ordering::Relaxed), flusher.run_pending()), (0, 1));
+    assert_eq!(done.load(Ordering::Relaxed), 10);
+    flusher.register(&log, 10, Box::new(|result| assert_eq!(result.unwrap(), 10)));
+    assert_eq!(flusher.run_pending(), 0);
+}
+
+#[test]
+fn many_threads_append_flush_and_read_at_once() {
+    let temporary = tempfile::tempdir().unwrap();
+    let config = LogConfig { segment_bytes: 20_000, index_interval_bytes: 200, ..LogConfig::default() };
+    let (log, _) = support::open_real(LogOpening { config: Arc::new(config), ..opening(temporary.path()) });
+    let log = Arc::new(log);
+    let flusher = Flusher::new();
+    std::thread::scope(|scope| {
+        scope.spawn(|| flusher.work());
+        let writers: Vec<_> = (0..4_i64)
+            .map(|producer| {
+                let log = &log;
+                let flusher = &flusher;
+                scope.spawn(move || {
+                    for n in 0..300 {
+                        let appended = append(log, batch_of((producer, 0), n, &["some value"])).unwrap();
+                        log.advance_high_watermark(appended.last_offset + 1);
+                        if n % 50 == 0 {
+                            flusher.register(
+                                log,
+                                appended.last_offset + 1,
+                                Box::new(|result| assert!(result.is_ok())),
+                            );
+                        }
+                    }
+                })
+            })
+            .collect();
+        for _ in 0..2 {
+            scope.spawn(|| {
+                let (mut offset, mut hint) = (0, None);
+                while offset < 1200 {
+                    let slice = log.read(offset, log.high_watermark(), 5000, true, hint).unwrap();
+                    let Some(data) = slice.data else { continue };
+                    let mut bytes = vec![0; data.length];
+                    klamm_log::disk::read_exact_at(&*data.file, &mut bytes, data.position).unwrap();
+                    for batch in klamm_records::batches(&bytes) {
+                        let batch = batch.unwrap();
+                        batch.check_crc().unwrap();
+                        assert_eq!(batch.header().base_offset, offset);
+                        offset = batch.header().next_offset();
+                    }
+                    hint = slice.next;
+                }
+            });
+        }
+        writers.into_iter().for_each(|writer| writer.join().unwrap());
+        flusher.close();
+    });
+    assert_eq!(log.log_end_offset(), 1200);
+    log.check_invariants();
+    log.close(true).unwrap();
+    assert_eq!(verify(&klamm_log::disk::RealDisk, temporary.path()).unwrap(), []);
+}
+
+#[test]
+fn the_only_replica_commits_what_it_appends_unless_it_is_to_be_flushed() {
+    let (_, log) = new_log(LogConfig { flush_messages: 2, ..LogConfig::default() });
+    log.begin_epoch(0, true);
+    append(&log, batch(1000, &["a"])).unwrap();
+    assert_eq!(log.high_watermark(), 1);
+    append(&log, batch(1000, &["b"])).unwrap();
+    assert_eq!(log.high_watermark(), 1, "two records are to be flushed before they count");
+    log.flush(2).unwrap();
+    assert_eq!(log.advance_if_alone(2), Some((1, 2)));
+    log.begin_epoch(0, false);
+    append(&log, batch(1000, &["c"])).unwrap();
+    assert_eq!((log.high_watermark(), log.advance_if_alone(3)), (2, None));
+}

@@ -1,0 +1,161 @@
+//! Removing records: truncation and retention.
+
+use super::*;
+
+#[test]
+fn truncation_takes_everything_that_follows_back() {
+    let (disk, log) = new_log(small());
+    for n in 0..6 {
+        log.append_as_leader(
+            &[batch_of((1, 0), n, &["0123456789"])],
+            LeaderAppend { leader_epoch: n, ..LEADER },
+        )
+        .unwrap();
+    }
+    log.append_as_leader(&[transactional((2, 0), 0, &["t"])], LeaderAppend { leader_epoch: 9, ..LEADER })
+        .unwrap();
+    log.flush(7).unwrap();
+    log.advance_high_watermark(7);
+    assert!(log.truncate_to(3, 0).unwrap());
+    assert_eq!((log.log_end_offset(), log.high_watermark(), log.recovery_point()), (3, 3, 3));
+    assert_eq!(log.last_stable_offset(), 3);
+    assert_eq!(log.segment_base_offsets(), [0, 2]);
+    assert_eq!(log.epochs().iter().map(|epoch| epoch.epoch).collect::<Vec<_>>(), [0, 1, 2]);
+    let states = log.producers();
+    assert_eq!((states.len(), states[0].last_sequence()), (1, 2));
+    log.check_invariants();
+    let next = LeaderAppend { leader_epoch: 10, ..LEADER };
+    log.append_as_leader(&[batch_of((1, 0), 3, &["again"])], next).unwrap();
+    assert_eq!(values(&log, 3), [(3, "again".to_owned())]);
+    assert!(!log.truncate_to(10, 0).unwrap());
+    log.close(true).unwrap();
+    assert_eq!(verify(&disk, Path::new(DIR)).unwrap(), []);
+}
+
+/// A follower's log is cut while consumers read from it: what they find in the files is neither damage nor a
+/// broken disk.
+#[test]
+fn who_reads_while_the_log_is_cut_gets_what_is_left() {
+    let disk = simulated(1);
+    let interposed = InterposedDisk::new(&disk);
+    let (log, _) = open_on(Arc::new(interposed.clone()), with(LogConfig::default()));
+    let log = Arc::new(log);
+    for n in 0..6 {
+        append(&log, batch_of((1, 0), n, &["0123456789"])).unwrap();
+    }
+    log.advance_high_watermark(3);
+    let (told, reads) = std::sync::mpsc::channel();
+    let (reader, meanwhile) = (log.clone(), interposed.clone());
+    interposed.during(Moment::FileSync, ".log", move || {
+        let (begun, begins) = std::sync::mpsc::channel();
+        meanwhile.during(Moment::FileRead, ".log", move || begun.send(()).unwrap());
+        std::thread::spawn(move || {
+            let read = reader.read(0, reader.high_watermark(), usize::MAX, true, None);
+            told.send(read.map(|slice| slice.end_offset)).unwrap();
+        });
+        // From here on the reader goes by what was in the files before the cut.
+        begins.recv().unwrap();
+    });
+    assert!(log.truncate_to(3, 0).unwrap());
+    assert!(interposed.is_done());
+    assert_eq!(reads.recv().unwrap().unwrap(), 3);
+}
+
+#[test]
+fn a_log_that_was_cut_below_its_snapshots_gets_new_ones() {
+    let (disk, log) = new_log(LogConfig::default());
+    append(&log, batch_of((1, 0), 0, &["a"])).unwrap();
+    append(&log, batch_of((1, 0), 1, &["b"])).unwrap();
+    append(&log, batch_of((1, 0), 2, &["c"])).unwrap();
+    log.close(true).unwrap();
+    drop(log);
+    let (log, _) = open_simulated(&disk, with(LogConfig::default()));
+    log.truncate_to(1, 0).unwrap();
+    append(&log, batch_of((1, 0), 1, &["d"])).unwrap();
+    log.close(true).unwrap();
+    let snapshots =
+        disk.list(Path::new(DIR)).unwrap().into_iter().filter(|it| it.name.ends_with(".snapshot"));
+    assert_eq!(snapshots.map(|it| it.name).collect::<Vec<_>>(), ["00000000000000000002.snapshot"]);
+}
+
+#[test]
+fn a_log_that_starts_over_keeps_its_place() {
+    let (disk, log) = new_log(small());
+    append(&log, batch_of((1, 0), 0, &["a"])).unwrap();
+    log.truncate_fully_and_start_at(100, 90, 0).unwrap();
+    assert_eq!((log.log_start_offset(), log.high_watermark(), log.log_end_offset()), (90, 100, 100));
+    assert_eq!((log.producer_count(), log.epochs().len()), (0, 0));
+    log.truncate_fully_and_start_at(100, 100, 0).unwrap();
+    drop(log);
+    // Nothing was written since, yet the place survives.
+    let (log, _) = open_simulated(&disk, LogOpening { was_clean: false, ..with(small()) });
+    assert_eq!((log.log_start_offset(), log.log_end_offset()), (100, 100));
+    append(&log, batch(0, &["b"])).unwrap();
+    assert_eq!(values(&log, 100), [(100, "b".to_owned())]);
+}
+
+#[test]
+fn retention_deletes_from_the_front() {
+    let filled = |config: LogConfig| {
+        let (disk, log) = new_log(LogConfig { segment_bytes: 160, file_delete_delay_ms: 10, ..config });
+        for n in 0..6 {
+            append(&log, batch(n * 100, &["0123456789"])).unwrap();
+        }
+        log.advance_high_watermark(6);
+        (disk, log)
+    };
+    let unlimited = LogConfig { retention_ms: -1, ..LogConfig::default() };
+
+    let (_, log) = filled(LogConfig { retention_ms: 200, ..LogConfig::default() });
+    assert_eq!(log.delete_old_segments(300).unwrap().count, 0);
+    assert_eq!(log.delete_old_segments(301).unwrap().log_start_offset, 2);
+    let all = log.delete_old_segments(10_000).unwrap();
+    assert_eq!((all.count, all.log_start_offset), (2, 6));
+    assert_eq!((log.segment_base_offsets(), log.log_end_offset()), (vec![6], 6));
+    log.check_invariants();
+
+    let (_, log) = filled(LogConfig { retention_bytes: 200, ..unlimited.clone() });
+    assert_eq!(log.delete_old_segments(0).unwrap().log_start_offset, 2);
+
+    let (disk, log) = filled(unlimited.clone());
+    let held = log.read(0, i64::MAX, 1 << 20, true, None).unwrap().data.unwrap();
+    assert!(log.advance_log_start(3));
+    assert!(!log.advance_log_start(2));
+    assert_eq!(log.delete_old_segments(0).unwrap().count, 1);
+    assert_eq!(log.segment_base_offsets(), [2, 4]);
+    assert!(matches!(log.read(2, i64::MAX, 1, true, None), Err(ReadError::OffsetOutOfRange { .. })));
+    let mut byte = [0];
+    assert_eq!(held.file.read_at(&mut byte, held.position).unwrap(), 1, "a reader goes on");
+    let names = |disk: &SimulatedDisk| {
+        use klamm_log::disk::Disk;
+        let names = disk.list(Path::new(DIR)).unwrap();
+        names.into_iter().filter(|entry| entry.name.ends_with(".deleted")).count()
+    };
+    assert_eq!((log.remove_deleted_files(9).unwrap(), names(&disk)), (Some(10), 3));
+    assert_eq!((log.remove_deleted_files(10).unwrap(), names(&disk)), (None, 0));
+
+    let (_, log) = filled(LogConfig { delete: false, retention_ms: 0, ..unlimited });
+    assert_eq!(log.delete_old_segments(10_000).unwrap().count, 0);
+    log.set_high_watermark(0);
+    assert!(!log.advance_log_start(5), "nothing above the high watermark goes");
+}
+
+#[test]
+fn a_segment_that_begins_within_the_one_before_is_cut_off() {
+    let disk = simulated(1);
+    let config = Arc::new(LogConfig { segment_bytes: 150, ..LogConfig::default() });
+    let opening = LogOpening { config, ..opening(DIR) };
+    let (log, _) = open_simulated(&disk, opening.clone());
+    for _ in 0..2 {
+        log.append_as_leader(&[batch(1000, &["one", "two", "three"])], LeaderAppend::client(0, 0)).unwrap();
+    }
+    assert_eq!(log.segment_base_offsets(), [0, 3]);
+    log.close(true).unwrap();
+    let file = |name: &str| Path::new(DIR).join(name);
+    disk.rename(&file("00000000000000000003.log"), &file("00000000000000000002.log")).unwrap();
+    let (log, report) =
+        open_simulated(&disk, LogOpening { was_clean: false, is_contiguous: false, ..opening });
+    assert_eq!(report.truncation.unwrap().reason, "offsets 2 to 2 are there already");
+    assert_eq!((log.segment_base_offsets(), log.log_end_offset()), (vec![0], 3));
+    log.check_invariants();
+}
