@@ -18,7 +18,6 @@ pub mod dump;
 mod epochs;
 mod error;
 mod files;
-mod flusher;
 mod index;
 mod log;
 mod names;
@@ -40,7 +39,6 @@ pub use dirs::{
 pub use epochs::{EpochEnd, EpochStart};
 pub use error::StorageError;
 pub use files::FileHandle;
-pub use flusher::{FlushDone, Flusher};
 pub use index::{
     AbortedTransaction, OffsetPosition, TimestampOffset, read_offset_index, read_time_index,
     read_transaction_index,

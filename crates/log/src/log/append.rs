@@ -235,7 +235,6 @@ impl Log {
         batches.iter().filter_map(|batch| batch.header.as_ref()).for_each(|header| self.note_epoch(header));
         self.commit(state, &segment, staged, next_offset)?;
         self.end_offset.store(next_offset, Ordering::Release);
-        self.flush.note_append(now_ms);
         let flush_due = self.flush_due(next_offset, rolled);
         if state.is_alone && !matches!(flush_due, FlushDue::BeforeAnswer(_)) {
             self.advance_locked(state, next_offset);

@@ -12,34 +12,16 @@ fn a_roll_or_many_records_make_a_flush_due() {
     log.flush(3).unwrap();
     assert_eq!(append(&log, batch(0, &["a"])).unwrap().flush_due, FlushDue::No);
     assert_eq!(append(&log, batch(0, &["b"])).unwrap().flush_due, FlushDue::BeforeAnswer(5));
-    log.set_config(Arc::new(LogConfig { flush_ms: 100, ..LogConfig::default() }));
-    assert!(!log.is_flush_overdue(99) && log.is_flush_overdue(100));
-    log.flush(5).unwrap();
-    assert!(!log.is_flush_overdue(i64::MAX));
 }
 
 #[test]
-fn those_who_wait_share_a_flush() {
+fn a_flush_covers_all_earlier_appends() {
     let (_, log) = new_log(LogConfig::default());
-    let log = Arc::new(log);
-    let flusher = Flusher::new();
-    let done = Arc::new(AtomicUsize::new(0));
-    for n in 1..=10 {
+    for _ in 0..10 {
         append(&log, batch(0, &["a"])).unwrap();
-        let done = Arc::clone(&done);
-        flusher.register(
-            &log,
-            n,
-            Box::new(move |result| {
-                assert_eq!(result.unwrap(), 10);
-                done.fetch_add(1, Ordering::Relaxed);
-            }),
-        );
     }
-    assert_eq!((done.load(Ordering::Relaxed), flusher.run_pending()), (0, 1));
-    assert_eq!(done.load(Ordering::Relaxed), 10);
-    flusher.register(&log, 10, Box::new(|result| assert_eq!(result.unwrap(), 10)));
-    assert_eq!(flusher.run_pending(), 0);
+    let flush = |offset| log.flush(offset).map(|it| (it.recovery_point, it.did_sync)).unwrap();
+    assert_eq!([1, 10].map(flush), [(10, true), (10, false)]);
 }
 
 #[test]
@@ -47,29 +29,20 @@ fn many_threads_append_flush_and_read_at_once() {
     let temporary = tempfile::tempdir().unwrap();
     let config = LogConfig { segment_bytes: 20_000, index_interval_bytes: 200, ..LogConfig::default() };
     let (log, _) = support::open_real(LogOpening { config: Arc::new(config), ..opening(temporary.path()) });
-    let log = Arc::new(log);
-    let flusher = Flusher::new();
     std::thread::scope(|scope| {
-        scope.spawn(|| flusher.work());
-        let writers: Vec<_> = (0..4_i64)
-            .map(|producer| {
-                let log = &log;
-                let flusher = &flusher;
-                scope.spawn(move || {
-                    for n in 0..300 {
-                        let appended = append(log, batch_of((producer, 0), n, &["some value"])).unwrap();
-                        log.advance_high_watermark(appended.last_offset + 1);
-                        if n % 50 == 0 {
-                            flusher.register(
-                                log,
-                                appended.last_offset + 1,
-                                Box::new(|result| assert!(result.is_ok())),
-                            );
-                        }
+        for producer in 0..4 {
+            let log = &log;
+            scope.spawn(move || {
+                for n in 0..300 {
+                    let end =
+                        append(log, batch_of((producer, 0), n, &["some value"])).unwrap().last_offset + 1;
+                    log.advance_high_watermark(end);
+                    if n % 50 == 0 {
+                        assert!(log.flush(end).unwrap().recovery_point >= end);
                     }
-                })
-            })
-            .collect();
+                }
+            });
+        }
         for _ in 0..2 {
             scope.spawn(|| {
                 let (mut offset, mut hint) = (0, None);
@@ -88,8 +61,6 @@ fn many_threads_append_flush_and_read_at_once() {
                 }
             });
         }
-        writers.into_iter().for_each(|writer| writer.join().unwrap());
-        flusher.close();
     });
     assert_eq!(log.log_end_offset(), 1200);
     log.check_invariants();

@@ -11,13 +11,12 @@ mod truncation;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use klamm_log::disk::simulated::{Fault, Operation, SimulatedDisk};
 use klamm_log::disk::{Access, Disk, write_all_at};
 use klamm_log::{
-    AppendError, Appended, FlushDue, Flusher, LeaderAppend, Log, LogConfig, LogOpening, ProducerError,
-    ReadError, verify,
+    AppendError, Appended, FlushDue, LeaderAppend, Log, LogConfig, LogOpening, ProducerError, ReadError,
+    verify,
 };
 use support::interposed::{InterposedDisk, Moment};
 use support::{
