@@ -141,6 +141,8 @@ pub struct RemoteLog {
     abandoned: VecDeque<Uuid>,
     /// The largest end of a segment that expired.
     expired_end: i64,
+    /// The largest [`Stamp::log_start_offset`].
+    stamped_start: i64,
 }
 
 #[derive(Debug)]
@@ -206,9 +208,13 @@ impl RemoteLog {
     /// The log start is checkpointed only now and then, and an earlier leader may have moved it further. Expired
     /// segments, the first leader epoch and copiers' stamps show that it moved. Absent segments do not.
     pub fn known_start(&self, offsets: Range<i64>, lineage: Lineage<'_>) -> i64 {
+        let deleted = lineage.epochs.first().map_or(0, |(_, start)| *start).max(self.expired_end);
+        // Every request for the earliest offset comes here, so a log start that is current reads no segment.
+        if deleted.max(self.stamped_start) <= offsets.start {
+            return offsets.start;
+        }
         let spans = || self.spans_beyond(offsets.start, lineage);
         let readable = spans().map(|span| span.offsets.start).fold(offsets.end, i64::min);
-        let deleted = lineage.epochs.first().map_or(0, |(_, start)| *start).max(self.expired_end);
         let first = readable.min(deleted).max(offsets.start);
         let whole = spans().filter(|span| span.offsets.end == span.segment.offsets.end);
         whole.map(|span| span.segment.stamp.log_start_offset).fold(first, i64::max)
@@ -231,6 +237,7 @@ impl RemoteLog {
             return;
         }
         self.metadata_offset = self.metadata_offset.max(segment.stamp.metadata_offset);
+        self.stamped_start = self.stamped_start.max(segment.stamp.log_start_offset);
         self.ends.insert(segment.id, segment.offsets.end);
         let key = (segment.offsets.end, segment.id);
         self.segments
@@ -264,6 +271,7 @@ impl RemoteLog {
         assert_eq!(self.segments.len(), self.ends.len());
         for ((end, id), entry) in &self.segments {
             assert_eq!(self.ends.get(id), Some(end));
+            assert!(entry.segment.stamp.log_start_offset <= self.stamped_start, "{entry:?}");
             assert!(entry.state == SegmentState::Abandoned || !self.abandoned.contains(id), "{entry:?}");
         }
     }

@@ -154,6 +154,19 @@ fn stale_checkpoints_are_repaired_from_the_segments() {
 }
 
 #[test]
+fn a_copiers_log_start_counts_only_in_its_own_history() {
+    let (mut topic, id) = (Topic::default(), Uuid::from_u128(1));
+    let stamp = Stamp { metadata_offset: 50, log_start_offset: 40, object_bytes: 1024, sizes: [1; 6] };
+    let segment = RemoteSegment { id, max_timestamp: 0, offsets: 0..100, epochs: vec![(0, 0)], stamp };
+    topic.write(&AUTHOR.announce(&segment));
+    topic.write(&AUTHOR.change(id, Finish));
+    let known =
+        |start, epoch| topic.0.log(ID).known_start(start..100, leader(&[100, 110], &[(epoch, 0)]).lineage());
+    assert_eq!([0, 39, 40, 41].map(|start| known(start, 0)), [40, 40, 40, 41]);
+    assert_eq!(known(0, 1), 0);
+}
+
+#[test]
 fn records_of_a_kafka_plug_in_are_not_given_up() {
     let RemoteLogRecord::RemoteLogSegmentMetadata(mut record) = announcement(Uuid::ZERO, 0..100, &[(0, 0)])
     else {
