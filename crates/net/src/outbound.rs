@@ -12,9 +12,15 @@ use crate::Stream;
 
 /// The memory kept by an outbound buffer that has nothing to send.
 const IDLE_BYTES_MAX: usize = 16 * 1024;
-/// What is sent of files before the thread's other connections get their turn. A megabyte takes a third of a
-/// millisecond, which somebody who waits for a record would notice.
+/// Bytes of files that are sent before the thread's other connections get their turn. Longer turns save CPU
+/// and delay those connections.
 const TURN_BYTES: usize = 256 * 1024;
+/// The same without TLS, where a byte takes less time.
+const PLAINTEXT_TURN_BYTES: usize = 2 * TURN_BYTES;
+/// Slices up to this size are copied into the queue. That is cheaper than a `sendfile` and a packet for each.
+const COPIED_SLICE_BYTES_MAX: usize = 16 * 1024;
+/// Slices are copied only while the queue stays within this size, so a slow consumer holds little memory.
+const COPIED_BYTES_MAX: usize = 256 * 1024;
 
 /// A file that parts of answers are sent from.
 pub trait FileSource: Send + Sync {
@@ -24,7 +30,7 @@ pub trait FileSource: Send + Sync {
     fn is_cached(&self, position: u64, length: usize) -> bool;
     /// Has the device begin to read the range, without waiting for it.
     fn prefetch(&self, position: u64, length: usize);
-    /// Reads at a position, for connections that cannot send from a descriptor.
+    /// Reads at a position, for small slices and for connections that cannot send from a descriptor.
     ///
     /// # Errors
     /// Those of the disk.
@@ -89,9 +95,9 @@ impl Outbound {
         self.bytes.extend_from_slice(bytes);
     }
 
-    /// Queues a part of a file.
+    /// Queues a part of a file. A small one may be read at once.
     pub fn push_slice(&mut self, slice: FileSlice) {
-        if slice.length > 0 {
+        if slice.length > 0 && !self.try_copy(&slice) {
             self.slice_bytes += slice.length;
             self.slices.push_back((self.bytes.len(), slice));
         }
@@ -118,18 +124,45 @@ impl Outbound {
     /// Those of the socket or the file; `UnexpectedEof` when a file is shorter than its slice. The connection
     /// is of no use afterwards, because the peer cannot tell where the next answer begins.
     pub fn poll_send(&mut self, stream: &mut Stream, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let mut turn_bytes = 0;
+        if self.slices.is_empty() {
+            return self.poll_turn(stream, cx);
+        }
+        // Every `sendfile` would end with a packet of its own. The cork never stays while the task waits: a
+        // small send buffer could fill with less than a packet.
+        stream.set_corked(true);
+        let sent = self.poll_turn(stream, cx);
+        stream.set_corked(false);
+        sent
+    }
+
+    /// Returns whether the slice was copied. If it cannot be read, sending it reports the error.
+    fn try_copy(&mut self, slice: &FileSlice) -> bool {
+        let start = self.bytes.len();
+        if slice.length > COPIED_SLICE_BYTES_MAX || start + slice.length > COPIED_BYTES_MAX {
+            return false;
+        }
+        self.bytes.resize(start + slice.length, 0);
+        let read = slice.source.read_at(&mut self.bytes[start..], slice.position);
+        let is_whole = read.is_ok_and(|count| count == slice.length);
+        if !is_whole {
+            self.bytes.truncate(start);
+        }
+        is_whole
+    }
+
+    fn poll_turn(&mut self, stream: &mut Stream, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let mut turn_bytes = if matches!(stream, Stream::Tcp(_)) { PLAINTEXT_TURN_BYTES } else { TURN_BYTES };
         loop {
             let boundary = self.slices.front().map_or(self.bytes.len(), |(at, _)| *at);
             if self.sent < boundary {
                 let more = boundary < self.bytes.len() || !self.slices.is_empty();
                 self.sent += ready!(stream.poll_write(cx, &self.bytes[self.sent..boundary], more))?;
             } else if let Some((_, slice)) = self.slices.front_mut() {
-                if turn_bytes >= TURN_BYTES {
+                if turn_bytes == 0 {
                     return give_way(cx);
                 }
-                let count = ready!(stream.poll_write_file(cx, slice, TURN_BYTES - turn_bytes))?;
-                turn_bytes += count;
+                let count = ready!(stream.poll_write_file(cx, slice, turn_bytes))?;
+                turn_bytes -= count;
                 if count == 0 {
                     return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()));
                 }
@@ -226,22 +259,41 @@ mod tests {
         (outbound, expected)
     }
 
+    /// Returns the bytes that arrive, and checks that the socket is never left corked.
+    async fn through_socket(mut outbound: Outbound) -> Vec<u8> {
+        let mut listener = TcpNetwork.listen("127.0.0.1:0".parse().unwrap(), 16).await.unwrap();
+        let mut client = tokio::net::TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let mut server = listener.accept().await.unwrap().attach(SocketBuffers::default()).unwrap();
+        let mut received = vec![0; outbound.pending_bytes()];
+        let send = std::future::poll_fn(|cx| {
+            let sent = outbound.poll_send(&mut server, cx);
+            let Stream::Tcp(socket) = &server else { panic!("not a kernel socket") };
+            assert_eq!(rustix::net::sockopt::tcp_cork(socket), Ok(false));
+            sent
+        });
+        tokio::try_join!(send, client.read_exact(&mut received)).unwrap();
+        assert!(outbound.is_empty());
+        received
+    }
+
     #[tokio::test]
     async fn sends_memory_and_files_in_order() {
         for descriptor in [Descriptor::Its, Descriptor::Refused, Descriptor::None] {
-            let mut listener = TcpNetwork.listen("127.0.0.1:0".parse().unwrap(), 16).await.unwrap();
-            let address = listener.local_addr().unwrap();
-            let mut client = tokio::net::TcpStream::connect(address).await.unwrap();
-            let mut server = listener.accept().await.unwrap().attach(SocketBuffers::default()).unwrap();
-            let (mut outbound, expected) = mixed(descriptor);
-            let send = std::future::poll_fn(|cx| outbound.poll_send(&mut server, cx));
-            let mut received = vec![0; expected.len()];
-            let (sent, read) = tokio::join!(send, client.read_exact(&mut received));
-            sent.unwrap();
-            read.unwrap();
-            assert!(received == expected);
-            assert!(outbound.is_empty());
+            let (outbound, expected) = mixed(descriptor);
+            assert!(through_socket(outbound).await == expected);
         }
+    }
+
+    #[tokio::test]
+    async fn small_slices_are_copied_up_to_a_bound() {
+        let content: Vec<u8> = (0..2_000_000_u32).map(|at| (at % 251) as u8).collect();
+        let source = file_of(&content, Descriptor::Its);
+        let mut outbound = Outbound::default();
+        for position in (0..2_000_000).step_by(10_000) {
+            outbound.push_slice(FileSlice { source: source.clone(), position, length: 10_000 });
+        }
+        assert_eq!(outbound.pending_memory_bytes(), COPIED_BYTES_MAX / 10_000 * 10_000);
+        assert!(through_socket(outbound).await == content);
     }
 
     #[tokio::test]

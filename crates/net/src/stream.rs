@@ -84,6 +84,14 @@ impl Stream {
         }
     }
 
+    /// A corked socket sends only full packets. Removing the cork sends the rest.
+    pub(crate) fn set_corked(&self, is_corked: bool) {
+        if let Stream::Tcp(socket) = self {
+            // Only a hint: writes report a broken socket.
+            let _ = rustix::net::sockopt::set_tcp_cork(socket, is_corked);
+        }
+    }
+
     /// Returns whether written bytes still wait for [`Stream::poll_flush`].
     pub fn has_unsent(&self) -> bool {
         matches!(self, Stream::Tls(stream) if stream.has_unsent())
