@@ -1,7 +1,8 @@
 //! A partition's folder and its files.
 //!
-//! A file is opened on first use, and closed when too many are open. A [`FileHandle`] keeps its descriptor
-//! alive, so closing never disturbs a reader or writer. Getting the handle of an open file takes no lock.
+//! A file is opened on first use, and closed when it lies unused or too many are open. A [`FileHandle`] keeps
+//! its descriptor alive, so closing never disturbs a reader or writer. Getting the handle of an open file takes
+//! no lock.
 
 use std::fmt;
 use std::ops::Deref;
@@ -10,6 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
+use parking_lot::Mutex;
 
 use crate::checkpoint::PARTITION_METADATA_FILE;
 use crate::disk::{Access, Disk, File};
@@ -37,6 +39,8 @@ pub(crate) struct Home {
     files: Arc<OpenFiles>,
     volume: Arc<Volume>,
     path: ArcSwap<PathBuf>,
+    /// Held while the folder or a segment's file is renamed: its name in memory and on the disk differ then.
+    renaming: Mutex<()>,
     /// Whether names in the folder changed since it was last synced.
     names_unsynced: AtomicBool,
     /// Whether the folder's own name is not known to be durable.
@@ -52,6 +56,7 @@ impl Home {
             disk,
             files,
             path: ArcSwap::from_pointee(path),
+            renaming: Mutex::new(()),
             names_unsynced: AtomicBool::new(false),
             folder_unsynced: AtomicBool::new(false),
             topic_id: Ticket::default(),
@@ -133,6 +138,7 @@ impl Home {
     }
 
     pub(crate) fn rename(&self, to: &Path) -> Result<(), StorageError> {
+        let _renaming = self.renaming.lock();
         let from = self.path();
         self.on("rename", &from, |disk| disk.rename(&from, to))?;
         self.path.store(Arc::new(to.to_owned()));
@@ -242,7 +248,7 @@ impl SegmentFile {
             }
             return Ok(FileHandle(open));
         }
-        let opened = self.open(access)?;
+        let opened = self.on_path("open", |disk, path| disk.open(path, access))?;
         if access == Access::Create {
             self.home.name_changed();
         }
@@ -252,23 +258,33 @@ impl SegmentFile {
         Ok(FileHandle(opened))
     }
 
-    /// Opens the file, also if it gets another name meanwhile.
-    fn open(&self, access: Access) -> Result<Box<dyn File>, StorageError> {
-        let mut path = self.path();
+    /// Runs something on the file's path, and again if the file was renamed meanwhile. That holds even after a
+    /// success: compaction may have given the old name to another file.
+    fn on_path<T>(
+        &self,
+        operation: &'static str,
+        act: impl Fn(&dyn Disk, &Path) -> std::io::Result<T>,
+    ) -> Result<T, StorageError> {
+        let mut path = self.path_on_disk();
         loop {
-            let opened = self.home.on("open", &path, |disk| disk.open(&path, access));
-            let current = self.path();
-            match opened {
-                Err(error) if error.is_not_found() && current != path => path = current,
-                opened => return opened,
+            let outcome = self.home.on(operation, &path, |disk| act(disk, &path));
+            let current = self.path_on_disk();
+            if current == path {
+                return outcome;
             }
+            path = current;
         }
+    }
+
+    /// Waits for a rename that is in progress, and returns the path.
+    fn path_on_disk(&self) -> PathBuf {
+        let _renaming = self.home.renaming.lock();
+        self.path()
     }
 
     /// The file's length; 0 when it does not exist.
     pub(crate) fn size(&self) -> Result<u64, StorageError> {
-        let path = self.path();
-        match self.home.on("look at", &path, |disk| disk.metadata(&path)) {
+        match self.on_path("look at", |disk, path| disk.metadata(path)) {
             Ok(metadata) => Ok(metadata.size),
             Err(e) if e.is_not_found() => Ok(0),
             Err(e) => Err(e),
@@ -322,7 +338,7 @@ impl SegmentFile {
     /// Closes the file until it is needed again, and returns whether it had unsynced writes. The
     /// next sync fails if one of them is lost.
     pub(crate) fn retire(self: &Arc<Self>) -> bool {
-        let is_written = self.is_written.load(Ordering::Acquire);
+        let is_written = self.is_written();
         if is_written && self.relies_on_volume() {
             self.home.volume.issue(&self.closed_unsynced);
         } else if is_written && let Err(error) = self.sync_alone() {
@@ -341,6 +357,7 @@ impl SegmentFile {
 
     /// Renames the file. One that was never made is no error.
     pub(crate) fn change_stage(&self, stage: Stage) -> Result<(), StorageError> {
+        let _renaming = self.home.renaming.lock();
         let from = self.path();
         if self.stage.swap(stage as u8, Ordering::AcqRel) == stage as u8 {
             return Ok(());
@@ -380,6 +397,11 @@ impl SegmentFile {
 
     pub(crate) fn is_open(&self) -> bool {
         self.open.load().is_some()
+    }
+
+    /// Whether this process changed the content since it last synced it.
+    pub(crate) fn is_written(&self) -> bool {
+        self.is_written.load(Ordering::Acquire)
     }
 
     /// Whether the file was used since this was last asked.

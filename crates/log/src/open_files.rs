@@ -5,6 +5,9 @@
 //! only by a sync of its volume, so the file's next flush includes one. Kernels before 5.8 do not report it at
 //! all; there a written file is synced before it is closed.
 //!
+//! Below the limit, [`OpenFiles::close_unused`] closes synced files that nobody uses any more. So the number of
+//! open files follows the partitions and their readers, and not the segments that retention keeps.
+//!
 //! [`SparingDisk`] meets "too many open files" by closing some and trying again, so that connections or other
 //! programs that take all descriptors do not look like a broken disk.
 
@@ -47,6 +50,22 @@ impl OpenFiles {
     /// How many files are open, without those that only a reader still holds.
     pub fn count(&self) -> usize {
         self.queue.lock().iter().filter_map(Weak::upgrade).filter(|file| file.is_open()).count()
+    }
+
+    /// Closes the files that were not used since the last call. A file with unsynced writes stays open, because
+    /// closing it would add a sync of the whole volume to its next flush.
+    pub fn close_unused(&self) {
+        let count = self.queue.lock().len();
+        // The lock is taken for one file at a time, so that an append that opens a file does not wait.
+        for _ in 0..count {
+            let Some(oldest) = self.queue.lock().pop_front() else { return };
+            let Some(file) = oldest.upgrade().filter(|file| file.is_open()) else { continue };
+            if file.take_used() || file.is_written() {
+                self.queue.lock().push_back(oldest);
+            } else {
+                file.retire();
+            }
+        }
     }
 
     /// Returns the volume of a log directory.

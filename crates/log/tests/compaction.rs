@@ -6,10 +6,11 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use klamm_log::disk::Disk;
 use klamm_log::disk::simulated::{Crash, SimulatedDisk};
+use klamm_log::disk::{self, Disk};
 use klamm_log::{
-    AbortedTransaction, Compacted, CompactionError, LeaderAppend, Log, LogConfig, LogDirs, LogOpening, verify,
+    AbortedTransaction, Compacted, CompactionError, LeaderAppend, Log, LogConfig, LogDirs, LogOpening,
+    OpenFiles, verify,
 };
 use klamm_records::{AcceptedBatch, BatchBuilder, Compression, NewRecord};
 use support::dirs::{formatted, partition};
@@ -268,7 +269,7 @@ fn who_reads_meanwhile_is_not_disturbed() {
     let read = |slice: &klamm_log::Slice| {
         let data = slice.data.as_ref().unwrap();
         let mut bytes = vec![0; data.length];
-        klamm_log::disk::read_exact_at(&*data.file, &mut bytes, data.position).unwrap();
+        disk::read_exact_at(&*data.file, &mut bytes, data.position).unwrap();
         bytes
     };
     let before = read(&slice);
@@ -315,6 +316,34 @@ fn what_comes_in_place_of_what_was_cut_meanwhile_is_not_compacted() {
     assert!(interposed.is_done());
     assert!(log.compacted_to() <= remaining, "{}", log.compacted_to());
     assert!(!log.is_uncleanable());
+}
+
+/// The compacted segment takes the name of the old one, which a reader is about to open.
+#[test]
+fn a_reader_that_opens_a_segment_while_it_is_replaced_gets_the_old_file() {
+    let (interposed, files) = (InterposedDisk::new(&simulated(1)), OpenFiles::new(100));
+    let opening = LogOpening { config: Arc::new(config()), ..opening(DIR) };
+    let log = Arc::new(Log::open(Arc::new(interposed.clone()), files.clone(), opening).unwrap().0);
+    for (key, value) in [("a", "1"), ("a", "2"), ("b", "1"), ("c", "1")] {
+        put(&log, &[(key, Some(value))]);
+    }
+    roll(&log);
+    log.flush(i64::MAX).unwrap();
+    let first_batch = || {
+        let data = log.read(0, i64::MAX, 1, true, None).unwrap().data.unwrap();
+        let mut bytes = vec![0; data.length];
+        disk::read_exact_at(&*data.file, &mut bytes, data.position).unwrap();
+        bytes
+    };
+    let before = first_batch();
+    files.close_unused();
+    files.close_unused();
+
+    let compacted = log.clone();
+    interposed.during(Moment::FileOpen, "00000000000000000000.log", move || _ = compact_at(&compacted, 0));
+    assert_eq!(first_batch(), before);
+    assert!(interposed.is_done());
+    assert_ne!(first_batch(), before);
 }
 
 /// Records without a key cannot be compacted; they get into such a log when a topic's policy changes.

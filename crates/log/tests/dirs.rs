@@ -574,18 +574,3 @@ fn a_log_that_is_opened_separately_is_looked_after() {
     let (meta, _) = dirs.open_separately(&dirs.directories()[0], &metadata(), config, 0).unwrap();
     assert_eq!((meta.recovery_point(), meta.log_end_offset()), (1, 1));
 }
-
-#[test]
-fn few_files_stay_open() {
-    let temporary = tempfile::tempdir().unwrap();
-    let files = klamm_log::OpenFiles::new(8);
-    let config = LogConfig { segment_bytes: 100, ..LogConfig::default() };
-    let opening = klamm_log::LogOpening { config: Arc::new(config), ..support::opening(temporary.path()) };
-    let (log, _) = klamm_log::Log::open(Arc::new(RealDisk), Arc::clone(&files), opening).unwrap();
-    for n in 0..30 {
-        log.append_as_leader(&[batch(n, &["0123456789"])], LeaderAppend::client(0, 0)).unwrap();
-    }
-    assert_eq!(values(&log, 0).len(), 30);
-    assert!(files.count() <= 8, "{} files are open", files.count());
-    disk::read_file(&RealDisk, &temporary.path().join("00000000000000000000.log"), 1000).unwrap();
-}

@@ -1,5 +1,5 @@
 //! Periodic work on logs: retention, compaction, flushes by time, checkpoints, expiry of producers, removal
-//! of files.
+//! and closing of files.
 //!
 //! All of it waits on the disk, and so runs on helper threads, one piece of work at a time.
 
@@ -14,6 +14,9 @@ use crate::replicas::partition::Partition;
 
 /// How often files whose deletion is due are looked for, and segments that are due for a flush by time.
 const SWEEP_MS: i64 = 1000;
+
+/// How often files are closed that were not used since the last time.
+const UNUSED_FILES_MS: i64 = 30_000;
 
 /// A task: how long to wait for the next one, and what it does.
 struct PeriodicTask {
@@ -73,6 +76,12 @@ const TASKS: &[PeriodicTask] = &[
         interval_ms: |_| SWEEP_MS,
         first_delay_ms: |_| SWEEP_MS,
         work: sync_new_folders,
+    },
+    PeriodicTask {
+        name: "closing of unused files",
+        interval_ms: |_| UNUSED_FILES_MS,
+        first_delay_ms: |_| UNUSED_FILES_MS,
+        work: close_unused_files,
     },
 ];
 
@@ -209,6 +218,13 @@ fn checkpoint_high_watermarks(MaintenanceContext { broker, .. }: &MaintenanceCon
 fn sync_new_folders(MaintenanceContext { broker, .. }: &MaintenanceContext) {
     if let Err(error) = broker.log_dirs().sync_new_folders() {
         tracing::warn!("{error}; new partitions are synced one by one. Check the disk");
+    }
+}
+
+fn close_unused_files(MaintenanceContext { broker, metadata_dirs }: &MaintenanceContext) {
+    broker.log_dirs().close_unused_files();
+    if let Some(dirs) = metadata_dirs {
+        dirs.close_unused_files();
     }
 }
 

@@ -449,6 +449,11 @@ impl LogDirs {
         self.online().try_for_each(|directory| self.volume(directory).sync_topic_ids(&*self.disk))
     }
 
+    /// Closes the synced files that were not used since the last call.
+    pub fn close_unused_files(&self) {
+        self.files.close_unused();
+    }
+
     fn volume(&self, directory: &LogDirectory) -> Arc<Volume> {
         self.files.volume(&*self.disk, directory.path())
     }

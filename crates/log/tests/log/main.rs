@@ -2,6 +2,7 @@
 
 mod appends;
 mod flushes;
+mod open_files;
 mod producers;
 mod reads;
 #[path = "../support/mod.rs"]

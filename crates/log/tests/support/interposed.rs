@@ -28,6 +28,8 @@ struct Expected {
 pub(crate) enum Moment {
     /// The folder may have another name by its end.
     FolderSync,
+    /// Before the path is looked up.
+    FileOpen,
     FileRead,
     FileSync,
     Removal,
@@ -118,6 +120,9 @@ impl fmt::Debug for InterposedDisk {
 
 impl Disk for InterposedDisk {
     fn open(&self, path: &Path, access: Access) -> io::Result<Box<dyn File>> {
+        if let Some(expected) = self.take(Moment::FileOpen, path) {
+            (expected.act)();
+        }
         let file = self.disk.open(path, access)?;
         Ok(Box::new(InterposedFile { file, path: path.to_owned(), disk: self.clone() }))
     }
