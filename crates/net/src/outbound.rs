@@ -15,8 +15,8 @@ const IDLE_BYTES_MAX: usize = 16 * 1024;
 /// Bytes of files that are sent before the thread's other connections get their turn. Longer turns save CPU
 /// and delay those connections.
 const TURN_BYTES: usize = 256 * 1024;
-/// The same without TLS, where a byte takes less time.
-const PLAINTEXT_TURN_BYTES: usize = 2 * TURN_BYTES;
+/// The same for `sendfile`, where a byte takes less time.
+const SENDFILE_TURN_BYTES: usize = 2 * TURN_BYTES;
 /// Slices up to this size are copied into the queue. That is cheaper than a `sendfile` and a packet for each.
 const COPIED_SLICE_BYTES_MAX: usize = 16 * 1024;
 /// Slices are copied only while the queue stays within this size, so a slow consumer holds little memory.
@@ -26,6 +26,10 @@ const COPIED_BYTES_MAX: usize = 256 * 1024;
 pub trait FileSource: Send + Sync {
     /// The file's descriptor where it has one, so that the kernel can send from it.
     fn as_fd(&self) -> Option<BorrowedFd<'_>>;
+    /// Returns bytes from `position` on if the process has them in memory, so that they are sent without a copy.
+    fn in_memory(&self, _position: u64) -> Option<&[u8]> {
+        None
+    }
     /// Whether the range can be read without waiting for the device, as far as can be told.
     fn is_cached(&self, position: u64, length: usize) -> bool;
     /// Has the device begin to read the range, without waiting for it.
@@ -151,7 +155,9 @@ impl Outbound {
     }
 
     fn poll_turn(&mut self, stream: &mut Stream, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let mut turn_bytes = if matches!(stream, Stream::Tcp(_)) { PLAINTEXT_TURN_BYTES } else { TURN_BYTES };
+        let has_descriptor = self.slices.front().is_some_and(|(_, slice)| slice.source.as_fd().is_some());
+        let is_sendfile = has_descriptor && matches!(stream, Stream::Tcp(_));
+        let mut turn_bytes = if is_sendfile { SENDFILE_TURN_BYTES } else { TURN_BYTES };
         loop {
             let boundary = self.slices.front().map_or(self.bytes.len(), |(at, _)| *at);
             if self.sent < boundary {
@@ -232,6 +238,27 @@ mod tests {
         }
     }
 
+    /// Bytes in memory, in pieces of 100,000. Only a slice that is small enough to be queued is read.
+    struct InMemory(Vec<u8>);
+
+    impl FileSource for InMemory {
+        fn is_cached(&self, _position: u64, _length: usize) -> bool {
+            true
+        }
+        fn prefetch(&self, _position: u64, _length: usize) {}
+        fn as_fd(&self) -> Option<BorrowedFd<'_>> {
+            None
+        }
+        fn in_memory(&self, position: u64) -> Option<&[u8]> {
+            let piece = self.0.chunks(100_000).nth(position as usize / 100_000)?;
+            piece.get(position as usize % 100_000..)
+        }
+        fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+            assert!(buffer.len() <= COPIED_SLICE_BYTES_MAX, "{} bytes are copied", buffer.len());
+            io::Read::read(&mut &self.0[position as usize..], buffer)
+        }
+    }
+
     fn file_of(bytes: &[u8], descriptor: Descriptor) -> Arc<dyn FileSource> {
         let mut file = tempfile::tempfile().unwrap();
         file.write_all(bytes).unwrap();
@@ -282,6 +309,16 @@ mod tests {
             let (outbound, expected) = mixed(descriptor);
             assert!(through_socket(outbound).await == expected);
         }
+    }
+
+    #[tokio::test]
+    async fn a_slice_in_memory_is_sent_without_a_copy() {
+        let content: Vec<u8> = (0..900_000_u32).map(|at| (at % 251) as u8).collect();
+        let source = Arc::new(InMemory(content.clone()));
+        let mut outbound = Outbound::default();
+        outbound.push_slice(FileSlice { source, position: 1000, length: 750_000 });
+        outbound.push_bytes(b"tail");
+        assert!(through_socket(outbound).await == [&content[1000..751_000], b"tail"].concat());
     }
 
     #[tokio::test]

@@ -80,7 +80,10 @@ impl Stream {
                 }
             }
             Stream::Tls(stream) => stream.poll_write_file(cx, slice, length),
-            _ => self.poll_write_copied(cx, slice, length),
+            _ => match slice.source.in_memory(slice.position) {
+                Some(bytes) => self.poll_write(cx, &bytes[..length.min(bytes.len())], false),
+                None => self.poll_write_copied(cx, slice, length),
+            },
         }
     }
 

@@ -221,14 +221,18 @@ impl FileSource for Pieces {
 
     fn prefetch(&self, _: u64, _: usize) {}
 
-    fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+    fn in_memory(&self, position: u64) -> Option<&[u8]> {
         let mut skipped = position as usize;
         for piece in &self.0 {
             if skipped < piece.len() {
-                return io::Read::read(&mut &piece[skipped..], buffer);
+                return Some(&piece[skipped..]);
             }
             skipped -= piece.len();
         }
-        Ok(0)
+        None
+    }
+
+    fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+        io::Read::read(&mut self.in_memory(position).unwrap_or_default(), buffer)
     }
 }
