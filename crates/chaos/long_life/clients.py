@@ -92,12 +92,13 @@ class Clients:
                     self.tailed[topic, partition] = max(expected, offset + 1)
 
     def look_back(self) -> None:
-        """Reads a hundred records from any time of the run."""
+        """Reads a hundred records from any time of the run, from the tier or from the disk."""
         if not self.stopping.wait(10) and self.acknowledged > 100:
             first = random.randrange(self.acknowledged - 100)
-            messages = self.read("tiered", random.randrange(topics.PARTITIONS), first)
+            topic = random.choice(["tiered", "kept"])
+            messages = self.read(topic, random.randrange(topics.PARTITIONS), first)
             offsets = [topics.checked(message)[2] for message in islice(messages, 100)]
-            assert offsets == list(range(first, first + 100)), f"read {offsets} from {first}"
+            assert offsets == list(range(first, first + 100)), f"{topic}: read {offsets} from {first}"
 
     def visit(self) -> None:
         """Creates a topic, passes a record through it in a new classic group, and deletes it."""

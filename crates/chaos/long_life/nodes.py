@@ -2,6 +2,7 @@
 
 import subprocess
 import time
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -45,7 +46,8 @@ class Usage:
     """The resources of one process. Memory leaves out the mapped pages of the binary."""
 
     memory_mib: float
-    open_files: int
+    # What each file descriptor refers to: a path, `socket:[…]` or the like.
+    descriptors: list[str]
 
 
 class Nodes:
@@ -106,7 +108,11 @@ class Nodes:
         process = Path(f"/proc/{self.processes[node].pid}")
         status = dict(line.split(":", 1) for line in (process / "status").read_text().splitlines())
         kib = sum(int(status[name].split()[0]) for name in ("RssAnon", "VmSwap"))
-        return Usage(kib / 1024, len(list((process / "fd").iterdir())))
+        descriptors = []
+        for descriptor in (process / "fd").iterdir():
+            with suppress(FileNotFoundError):
+                descriptors.append(str(descriptor.readlink()))
+        return Usage(kib / 1024, descriptors)
 
     def kill(self) -> None:
         for process in self.processes.values():

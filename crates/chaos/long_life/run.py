@@ -25,18 +25,20 @@ class Sample(NamedTuple):
 
     memory_mib: float
     open_files: float
+    sockets: float
     p50_ms: float
     p99_ms: float
 
     def __str__(self) -> str:
-        return "{:7.1f} MiB {:5.0f} open files  p50 {:5.1f} ms  p99 {:6.1f} ms".format(*self)
+        text = "{:7.1f} MiB {:5.0f} open files, {:3.0f} of them sockets  p50 {:5.1f} ms  p99 {:6.1f} ms"
+        return text.format(*self)
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--klamm", type=Path, required=True, help="the binary")
     parser.add_argument("--minutes", type=int, default=240, help="SIGTERM ends the run earlier")
-    parser.add_argument("--rate", type=int, default=1200, help="records of 1 KiB per second")
+    parser.add_argument("--rate", type=int, default=1200, help="records per second, most of 1 KiB")
     parser.add_argument("--base-port", type=int, default=29500, help="the first of 24 ports")
     parser.add_argument("--set", action="append", default=[], help="a setting of all nodes")
     arguments = parser.parse_args()
@@ -89,7 +91,9 @@ def minute(nodes: Nodes, clients: Clients, number: int) -> Sample:
     latencies, clients.latencies_ms = clients.latencies_ms, []
     assert len(latencies) > 1, f"no records were acknowledged in minute {number}"
     usage, percentiles = nodes.usage(IDS[0]), quantiles(latencies, n=100)
-    return Sample(usage.memory_mib, usage.open_files, percentiles[49], percentiles[98])
+    (nodes.folder / f"open-files-{number}.txt").write_text("\n".join(sorted(usage.descriptors)) + "\n")
+    sockets = sum(target.startswith("socket:") for target in usage.descriptors)
+    return Sample(usage.memory_mib, len(usage.descriptors), sockets, percentiles[49], percentiles[98])
 
 
 def check_flat(samples: list[Sample]) -> None:
@@ -101,7 +105,7 @@ def check_flat(samples: list[Sample]) -> None:
         quarters.append(Sample(*map(median, zip(*quarter))))
         print(f"quarter {number + 1}:  {quarters[-1]}")
     assert quarters[3].memory_mib <= quarters[1].memory_mib * 1.2, "memory grows"
-    assert quarters[3].open_files <= quarters[1].open_files * 1.2, "open files grow"
+    assert quarters[3].open_files <= quarters[1].open_files * 1.1, "open files grow: see open-files-*.txt"
 
 
 if __name__ == "__main__":

@@ -19,6 +19,7 @@ TIERED = {"remote.storage.enable": "true", "local.retention.ms": "30000"}
 NUMBERED = {
     "expiring": EXPIRES,
     "compacted": {"cleanup.policy": "compact"},
+    "kept": {"retention.ms": "-1", "segment.ms": "30000"},
     "tiered": TIERED | {"retention.ms": "-1"},
     "tiered-expiring": TIERED | EXPIRES,
 }
@@ -30,8 +31,12 @@ SETTINGS = NUMBERED | {TRANSACTIONS: NUMBERED["tiered"]}
 
 
 def record(topic: str, partition: int, offset: int) -> tuple[bytes, bytes | None]:
-    """Returns a key and a value of 1 KiB. Every seventh record is a tombstone."""
-    value = hashlib.sha512(f"{topic} {partition} {offset}".encode()).digest() * 16
+    """Returns a key and a value of 1 KiB. Every seventh record is a tombstone.
+
+    The topic that stays on all disks has values of 64 bytes: its many segments count, not their size.
+    """
+    value = hashlib.sha512(f"{topic} {partition} {offset}".encode()).digest()
+    value *= 1 if topic == "kept" else 16
     return str(offset % KEYS).encode(), value if offset % 7 else None
 
 
