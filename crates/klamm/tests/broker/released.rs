@@ -14,8 +14,9 @@ use crate::Broker;
 
 const RECORDS: &str = include_str!("released-format-1.jsonl");
 
-fn unpack(into: &Path) {
-    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/broker/released-format-1.tar.gz");
+/// Unpacks an archive that lies beside this file.
+pub(crate) fn unpack(name: &str, into: &Path) {
+    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/broker").join(name);
     let unpacked = Command::new("tar").arg("-xzf").arg(archive).arg("-C").arg(into).status();
     assert!(unpacked.expect("there is a tar command").success());
 }
@@ -27,7 +28,7 @@ fn read(broker: &Broker, arguments: &[&str]) -> Value {
 #[test]
 fn a_released_data_folder_opens_whole() {
     let data = tempfile::tempdir().unwrap();
-    unpack(data.path());
+    unpack("released-format-1.tar.gz", data.path());
     let broker = Broker::start(data.path());
 
     let consumed = ["orders", "inventory"]

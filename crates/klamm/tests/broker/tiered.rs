@@ -12,6 +12,7 @@ use tempfile::TempDir;
 use crate::Broker;
 use crate::binary::Run;
 use crate::groups::start_quick;
+use crate::released::unpack;
 
 /// A broker with two log directories, its store, and the topic `t`.
 struct Tiered {
@@ -331,6 +332,27 @@ fn verify_finds_damaged_and_missing_objects() {
         assert!(out.contains(part), "{out}");
     }
     assert!(it.broker.out(&["log", "verify", it.folder().to_str().unwrap()]).ends_with("t-0\n"));
+}
+
+/// The archive has the log directories and the store of a released broker, and is never written again. Its topic
+/// got the records 0 to 79, an aborted transaction, and the records 80 to 199; those below 42 were deleted.
+#[test]
+fn the_store_of_a_release_is_read_continued_and_emptied() {
+    let root = tempfile::tempdir().unwrap();
+    unpack("released-tier.tar.gz", root.path());
+    let it = Tiered { broker: launch(root.path()), root };
+    let committed = ["--from-beginning", "-e", "--read-committed"];
+    assert_eq!(it.consume(&committed), Vec::from_iter(42..200));
+    assert_eq!(it.consume(&["--from", "80", "--max-count", "2"]), [-1, 80]);
+    assert_eq!(it.consume(&["--from", "@1061", "--max-count", "1"]), [61]);
+    let sound = it.verify();
+    assert!(sound.code == 0 && sound.out.starts_with("t-0: 6 sound"), "{sound:?}");
+
+    it.produce(200..300);
+    it.wait_for_eviction();
+    assert_eq!(it.consume(&committed), Vec::from_iter(42..300));
+    it.broker.out(&["topic", "delete", "t"]);
+    until("an empty store", || it.remote_segments().is_empty());
 }
 
 #[test]
