@@ -14,8 +14,9 @@ use object_store::{ClientOptions, RetryConfig};
 
 use crate::{OpenError, required};
 
-/// Repetitions of a failed request. The broker tries again later on its own.
-const RETRIES_MAX: usize = 3;
+/// Repetitions of a request that failed or timed out. After them the broker starts its work anew, which for a
+/// copy means the whole segment.
+const RETRIES_MAX: u32 = 3;
 
 pub(crate) fn s3(config: &RemoteConfig) -> Result<AmazonS3, OpenError> {
     use AmazonS3ConfigKey::{AccessKeyId, Region, S3Endpoint, SecretAccessKey};
@@ -144,8 +145,10 @@ fn timeout(config: &RemoteConfig) -> Duration {
     Duration::from_millis(config.request_timeout_ms as u64)
 }
 
+/// The client repeats nothing after `retry_timeout`, so that must leave room for every attempt to time out.
 fn retry(config: &RemoteConfig) -> RetryConfig {
-    RetryConfig { max_retries: RETRIES_MAX, retry_timeout: timeout(config), ..RetryConfig::default() }
+    let retry_timeout = timeout(config) * (RETRIES_MAX + 1);
+    RetryConfig { max_retries: RETRIES_MAX as usize, retry_timeout, ..RetryConfig::default() }
 }
 
 /// An HTTP client with Klamm's TLS provider and trusted authorities.

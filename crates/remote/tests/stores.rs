@@ -1,8 +1,8 @@
-//! The folder store, and what the clouds' clients send to a local server that refuses them.
+//! The folder store, and the clouds' clients before local servers that refuse or lose their requests.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
-use std::net::TcpListener;
+use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
@@ -21,12 +21,32 @@ fn refusing_server() -> (String, JoinHandle<String>) {
     let url = format!("http://{}", listener.local_addr().unwrap());
     let serve = move || {
         let (mut socket, _) = listener.accept().unwrap();
-        let head =
-            BufReader::new(&socket).lines().map(Result::unwrap).take_while(|line| !line.is_empty()).collect();
+        let head = read_head(&socket);
         socket.write_all(b"HTTP/1.1 403 Forbidden\r\ncontent-length: 0\r\n\r\n").unwrap();
         head
     };
     (url, std::thread::spawn(serve))
+}
+
+/// Returns the URL of a server that leaves its first request unanswered, and has the object `content`.
+fn losing_server() -> String {
+    const ANSWER: &[u8] = b"HTTP/1.1 206 Partial Content\r\netag: 1\r\ncontent-range: bytes 0-6/7\r\n\
+        last-modified: Thu, 01 Jan 1970 00:00:00 GMT\r\ncontent-length: 7\r\n\r\ncontent";
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    std::thread::spawn(move || {
+        let mut open = vec![listener.accept().unwrap().0];
+        for mut socket in listener.incoming().flatten() {
+            read_head(&socket);
+            let _ = socket.write_all(ANSWER);
+            open.push(socket);
+        }
+    });
+    url
+}
+
+fn read_head(socket: &TcpStream) -> String {
+    BufReader::new(socket).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect()
 }
 
 #[tokio::test]
@@ -68,6 +88,27 @@ async fn credentials_come_from_a_file_and_stay_out_of_errors() {
         assert!(request.join().unwrap().contains(sent), "{kind}");
         assert!(error.starts_with(&format!("cannot read key in bucket b at {url}: ")), "{error}");
         assert!(error.contains("403") && !error.contains("hidden"), "{error}");
+    }
+}
+
+/// A segment is many objects. If one lost request failed its copy, large segments would hardly ever arrive.
+#[tokio::test]
+async fn a_request_that_times_out_is_repeated() {
+    let losing = |kind| {
+        let settings = [
+            ("store", kind),
+            ("bucket", "b"),
+            ("endpoint", &losing_server()),
+            ("access.key.id", "a"),
+            ("secret.access.key", "c2VjcmV0"),
+            ("request.timeout.ms", "1000"),
+        ];
+        open(&settings).unwrap()
+    };
+    for kind in ["s3", "azure"] {
+        let (written, read) = (losing(kind), losing(kind));
+        let answers = tokio::join!(written.put("key", "content".into()), read.get("key", 0..7));
+        assert_eq!(answers, (Ok(()), Ok("content".into())), "{kind}");
     }
 }
 

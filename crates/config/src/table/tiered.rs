@@ -28,7 +28,7 @@ settings! { pub(super) TIERED:
     string "klamm.remote.ca.file" = null, not_empty, read_only, done, when_set():
         "PEM file of further authorities to trust for the endpoint.";
     long "klamm.remote.request.timeout.ms" = "30000", at_least(1), read_only, done, when_set():
-        "Longest time of one request to the store.";
+        "Longest time of one request to the store. A request that times out is repeated up to three times.";
     int "klamm.remote.object.bytes" = "8388608", at_least(1024), read_only, done, when_set():
         "Segments are stored in objects of this size, rounded down to a power of two.";
     long "klamm.remote.cache.bytes" = "67108864", at_least(0), read_only, done, when_set():
