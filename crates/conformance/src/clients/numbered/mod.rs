@@ -86,13 +86,19 @@ impl<'a> Producer<'a> {
         Ok(())
     }
 
-    /// Lets it finish what it began, then reads all that was acknowledged. How many records that were.
-    pub(super) fn finish(mut self) -> Verdict<usize> {
+    /// Lets it finish what it began. Waits for its end.
+    pub(super) fn stop(&mut self) -> Verdict {
         drop(self.until_closed.take());
         let end = program::wait(&mut self.process.child, PROGRESS_TIME_MAX)?;
         if end != End::Exit(0) {
             return Err(Fault::failed("the producer to end well", format!("{end:?}: {}", self.said())));
         }
+        Ok(())
+    }
+
+    /// Stops it if it runs, then reads all that was acknowledged. Returns the number of those records.
+    pub(super) fn finish(mut self) -> Verdict<usize> {
+        self.stop()?;
         let args = self.args.each_ref().map(String::as_str);
         python::run(self.stage, "verify.py", include_str!("verify.py"), &args[..4])?;
         Ok(self.acknowledged())

@@ -11,7 +11,7 @@ use std::{fs, thread};
 
 use super::numbered::{Numbered, Producer};
 use crate::check::{Check, Fault, Needs, Verdict, expect, expect_all, expect_equal, expect_none};
-use crate::nodes::{CLUSTER_ID, Cluster, Voters};
+use crate::nodes::{CLUSTER_ID, Cluster, Voters, tail};
 use crate::stage::Stage;
 use proxy::FaultyS3;
 
@@ -84,6 +84,13 @@ impl<'a> Tiered<'a> {
             bases =
                 names(&folder).iter().filter_map(|name| name.strip_suffix(".log")?.parse().ok()).collect();
             Ok(matches!(bases[..], [base] if base > above))
+        })
+        .map_err(|fault| match fault {
+            Fault::Failed { expected, came } => {
+                let log = tail(&self.cluster.folder(node).log());
+                Fault::failed(expected, format!("{came}; segments begin at {bases:?}\nbroker: {log}"))
+            }
+            skipped => skipped,
         })?;
         Ok(bases[0])
     }
@@ -221,7 +228,7 @@ fn faulty_s3(stage: &Stage<'_>) -> Verdict {
     let (bootstrap, kills) = (&it.cluster.bootstrap(), stage.records(3, 15));
     let numbered =
         Numbered { bootstrap, topic: "t".to_owned(), is_idempotent: true, replication_factor: 3, rate: 1000 };
-    let producer = Producer::start(stage, numbered)?;
+    let mut producer = Producer::start(stage, numbered)?;
     for kill in 0..kills {
         s3.faults.is_down.store(kill % 3 == 1, Relaxed);
         producer.wait_for(2000 + kill * 370)?;
@@ -229,6 +236,8 @@ fn faulty_s3(stage: &Stage<'_>) -> Verdict {
         producer.wait_for(4000)?;
         it.cluster.start(kill % 3 + 1)?;
     }
+    // The faulty store takes segments hardly faster than the producer closes them, so the backlog might never end.
+    producer.stop()?;
     (1..=3).try_for_each(|node| it.evicted(node, node - 1, 0).map(drop))?;
     let count = producer.finish()?;
     read_with_java_and_go(&it, &s3, count)?;
