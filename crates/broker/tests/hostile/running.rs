@@ -47,9 +47,9 @@ impl Running {
     }
 
     /// The same while no other test runs a broker, so that [`resident_bytes`] tells of this one.
-    pub(crate) fn start_alone() -> Self {
+    pub(crate) fn start_alone(settings: &[&str]) -> Self {
         let guard = MEMORY.write().unwrap_or_else(PoisonError::into_inner);
-        Self::start_beside(Beside::Nobody { _guard: guard }, &[])
+        Self::start_beside(Beside::Nobody { _guard: guard }, settings)
     }
 
     fn start_beside(beside: Beside, settings: &[&str]) -> Self {
