@@ -19,7 +19,10 @@ const INTERNAL_TOPICS: [(&str, &str); 3] = [
 /// Kafka is killed and Klamm starts on its folder; then the reverse.
 pub(super) fn of_folder(stage: &Stage<'_>) -> Verdict {
     only_in_full(stage)?;
-    let folder = NodeFolder::create(stage.scratch().join("node"), QUICK)?;
+    // After SIGKILL Kafka coordinates until its old registration is fenced, and then skips the markers of its
+    // leaderless partitions. So it may abort nothing within `broker.session.timeout.ms` of its start.
+    let late = ("transaction.abort.timed.out.transaction.cleanup.interval.ms", "10000");
+    let folder = NodeFolder::create(stage.scratch().join("node"), &[QUICK, &[late]].concat())?;
     let mut node = Software::Kafka.start(&folder, stage.peers)?;
     create(stage, folder.address(), "records --partitions 2")?;
     let mut clients = clients(stage, folder.address())?;
