@@ -24,7 +24,7 @@ pub fn write(corpus: &Path) -> Result<(), Box<dyn Error>> {
 }
 
 fn exchanges(corpus: &Path) -> Result<(), Box<dyn Error>> {
-    let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates/protocol/golden/rpc");
+    let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates/protocol/golden/rpc");
     for entry in fs::read_dir(golden)? {
         let path = entry?.path();
         let stem = path.file_stem().and_then(|s| s.to_str()).ok_or("a file without a name")?;
@@ -47,7 +47,7 @@ fn exchanges(corpus: &Path) -> Result<(), Box<dyn Error>> {
 }
 
 fn batches(corpus: &Path) -> Result<(), Box<dyn Error>> {
-    let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates/protocol/golden/batches.txt");
+    let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates/protocol/golden/batches.txt");
     let (folder, bodies) = (corpus.join("record_batches"), corpus.join("compression"));
     fs::create_dir_all(&folder)?;
     fs::create_dir_all(&bodies)?;
@@ -77,7 +77,7 @@ const LOGS: [&str; 5] = [
 const CONTROL: u8 = 5;
 
 fn stored_records(corpus: &Path) -> Result<(), Box<dyn Error>> {
-    let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates/protocol/golden/files");
+    let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates/protocol/golden/files");
     let folder = corpus.join("stored_records");
     fs::create_dir_all(&folder)?;
     for (log, file) in (0_u8..).zip(LOGS) {
@@ -113,7 +113,7 @@ const LOG_FILES: [(&str, u8); 8] = [
 
 /// Every folder as one input, and every small file as one of its own.
 fn folders(corpus: &Path) -> Result<(), Box<dyn Error>> {
-    let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates/protocol/golden/files");
+    let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates/protocol/golden/files");
     let (folders, files) = (corpus.join("log_folder"), corpus.join("log_files"));
     fs::create_dir_all(&folders)?;
     fs::create_dir_all(&files)?;
@@ -170,7 +170,7 @@ const METADATA: [(&str, u8); 6] = [
 ];
 
 fn metadata_logs(corpus: &Path) -> Result<(), Box<dyn Error>> {
-    let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates/protocol/golden/files");
+    let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates/protocol/golden/files");
     let folder = corpus.join("metadata_log");
     fs::create_dir_all(&folder)?;
     for (file, choices) in METADATA {

@@ -12,9 +12,9 @@ host=$(rustc -vV | sed -n 's/^host: //p')
 coverage="-Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4 \
 -Cllvm-args=-sanitizer-coverage-inline-8bit-counters -Cllvm-args=-sanitizer-coverage-pc-table \
 -Cllvm-args=-sanitizer-coverage-trace-compares -Clink-dead-code"
-RUSTFLAGS="--cfg fuzzing $coverage" cargo build --quiet --release --locked --target "$host" --features libfuzzer --bin "$target"
+RUSTFLAGS="--cfg fuzzing $coverage" cargo build --quiet --profile fuzz --locked --target "$host" --features libfuzzer --bin "$target"
 
-built=${CARGO_TARGET_DIR:-target}/$host/release
+built=${CARGO_TARGET_DIR:-../../target}/$host/fuzz
 mkdir -p "corpus/$target" "artifacts/$target"
 cargo run --quiet --locked --bin seed -- corpus
 # No input is longer than 64 KiB, so no single allocation has a reason to pass 4 MiB.

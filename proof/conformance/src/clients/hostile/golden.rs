@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use klamm_protocol::ApiKey;
 
 fn folder() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../protocol/golden")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates/protocol/golden")
 }
 
 /// Requests of every API and version that a broker's listener has, without their size.
