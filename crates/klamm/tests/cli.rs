@@ -1,8 +1,7 @@
 //! The command line as its users meet it: help, errors, exit codes, pipes. No broker is needed.
 
-mod binary;
-
-use binary::{Run, klamm, klamm_into_closed_pipe};
+use crate::binary;
+use crate::binary::{Run, klamm, klamm_into_closed_pipe};
 
 /// Every command, as words on the command line.
 const COMMANDS: &[&[&str]] = &[

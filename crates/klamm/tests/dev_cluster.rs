@@ -1,14 +1,12 @@
 //! `klamm cluster dev`: one command, one cluster, and nothing left of it when it is asked to stop.
 
-mod binary;
-
 use std::io::{BufRead, BufReader, Lines, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Child, ChildStderr, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use binary::{Run, command};
+use crate::binary::{Run, command};
 
 /// A running cluster; it is killed when dropped, and ends its nodes with it.
 struct DevCluster {

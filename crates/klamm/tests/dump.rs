@@ -1,11 +1,9 @@
 //! `klamm log dump` over real files of Kafka 4.4.
 
-mod binary;
-
 use std::fs;
 use std::path::PathBuf;
 
-use binary::{Run, klamm};
+use crate::binary::{Run, klamm};
 
 fn golden(path: &str) -> String {
     format!("{}/../protocol/golden/files/{path}", env!("CARGO_MANIFEST_DIR"))

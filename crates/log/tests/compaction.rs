@@ -1,11 +1,14 @@
 //! Compaction: what stays, what goes, and that a stop at any moment loses nothing.
 
-mod support;
-
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
+use crate::support::dirs::{formatted, partition};
+use crate::support::interposed::{InterposedDisk, Moment};
+use crate::support::{
+    DIR, batch, marker, open_on, open_simulated, opening, read_all, simulated, sync_folders,
+};
 use klamm_log::disk::simulated::{Crash, SimulatedDisk};
 use klamm_log::disk::{self, Disk};
 use klamm_log::{
@@ -13,9 +16,6 @@ use klamm_log::{
     OpenFiles, verify,
 };
 use klamm_records::{AcceptedBatch, BatchBuilder, Compression, NewRecord};
-use support::dirs::{formatted, partition};
-use support::interposed::{InterposedDisk, Moment};
-use support::{DIR, batch, marker, open_on, open_simulated, opening, read_all, simulated, sync_folders};
 
 const MAP_BYTES: u64 = 1 << 20;
 

@@ -1,17 +1,15 @@
 //! Power losses, killed processes, full and broken disks, on a disk that follows a seed.
 
-mod support;
-
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use crate::support::{
+    DIR, batch, batch_of, marker, open_simulated, opening, simulated, sync_folders, transactional, values,
+};
 use klamm_log::disk::simulated::{Crash, Fault, Operation, SimulatedDisk};
 use klamm_log::disk::{self, Access, Disk};
 use klamm_log::{AppendError, LeaderAppend, Log, LogConfig, LogOpening, OpenFiles, verify};
-use support::{
-    DIR, batch, batch_of, marker, open_simulated, opening, simulated, sync_folders, transactional, values,
-};
 
 fn small(dir: &str) -> LogOpening {
     let config = LogConfig { segment_bytes: 2000, index_interval_bytes: 150, ..LogConfig::default() };

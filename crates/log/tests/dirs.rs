@@ -1,20 +1,18 @@
 //! Log directories: identity, locks, loading, stopping and failing.
 
-mod support;
-
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use crate::support::dirs::{append, checkpointed, create, formatted, load, metadata, open, partition};
+use crate::support::{GOLDEN, batch, copy_golden, read_all, values};
 use klamm_log::disk::simulated::{Crash, Fault, Operation, SimulatedDisk};
 use klamm_log::disk::{self, Disk, RealDisk};
 use klamm_log::{
     CreateError, DirsError, LeaderAppend, Loading, LogConfig, LogDirs, MetaProperties, TopicPartition,
 };
 use klamm_protocol::Uuid;
-use support::dirs::{append, checkpointed, create, formatted, load, metadata, open, partition};
-use support::{GOLDEN, batch, copy_golden, read_all, values};
 
 #[test]
 fn a_clean_stop_brings_everything_back_without_recovery() {

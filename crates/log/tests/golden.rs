@@ -1,15 +1,13 @@
 //! Folders that a real Kafka 4.4 wrote: they are read as `contents.txt` says, their indexes are made anew
 //! with the same bytes, and what is written from the same batches has the same bytes.
 
-mod support;
-
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
+use crate::support::{GOLDEN, GOLDEN_NOW_MS, copy_golden, open_real, opening, read_all};
 use klamm_log::{LogConfig, LogOpening, parse_file_name};
-use support::{GOLDEN, GOLDEN_NOW_MS, copy_golden, open_real, opening, read_all};
 
 /// Every folder with a log: its name, log start, log end, and whether its topic has small segments and index
 /// intervals.

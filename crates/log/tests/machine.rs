@@ -1,18 +1,16 @@
 //! What machines do to log directories besides breaking: no file descriptor left, and power that goes before
 //! a small file was synced.
 
-mod support;
-
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use crate::support::dirs::{append, create, formatted, load, open, partition};
+use crate::support::values;
 use klamm_log::disk::simulated::{Crash, Fault, Operation, Options, SimulatedDisk};
 use klamm_log::disk::{Access, Disk};
 use klamm_log::{LogConfig, LogDirs};
 use klamm_protocol::Uuid;
-use support::dirs::{append, create, formatted, load, open, partition};
-use support::values;
 
 /// More than there are descriptors.
 const PARTITIONS: i32 = 60;

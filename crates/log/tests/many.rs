@@ -1,17 +1,15 @@
 //! A directory with many logs: few open files, syncs of the volume, and starts from summaries.
 
-mod support;
-
 use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
+use crate::support::dirs::{append, create, formatted, formatted_on, load, open, partition};
+use crate::support::{batch, batch_of, marker, transactional, values};
 use klamm_log::bounds::MANY_LOGS;
 use klamm_log::disk::simulated::{Crash, Fault, Operation, SimulatedDisk};
 use klamm_log::disk::{self, Access, Disk, RealDisk};
 use klamm_log::{LeaderAppend, Log, LogConfig, LogDirs, read_offsets};
-use support::dirs::{append, create, formatted, formatted_on, load, open, partition};
-use support::{batch, batch_of, marker, transactional, values};
 
 const SUMMARIES: &str = "/a/.klamm_log_summaries";
 const COUNT: i32 = MANY_LOGS as i32;

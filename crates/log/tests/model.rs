@@ -1,14 +1,14 @@
 //! Random operations on a log and on a plain model of one: they agree after every step.
 
-mod support;
-
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
+use crate::support::{
+    DIR, batch, batch_of, marker, open_simulated, opening, simulated, transactional, values,
+};
 use klamm_log::disk::simulated::{Crash, SimulatedDisk};
 use klamm_log::{LeaderAppend, Log, LogConfig, LogOpening, ReadError, verify};
-use support::{DIR, batch, batch_of, marker, open_simulated, opening, simulated, transactional, values};
 
 /// What a log should hold.
 #[derive(Default)]

@@ -1,18 +1,16 @@
 //! Moving replicas from one log directory to another, and what comes in between.
 
-mod support;
-
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use crate::support::dirs::{append, checkpointed, create, formatted, formatted_on, load, open, partition};
+use crate::support::interposed::{InterposedDisk, Moment};
+use crate::support::{batch, read_all, values};
 use klamm_log::disk::simulated::{Crash, Fault, Operation, SimulatedDisk};
 use klamm_log::disk::{Access, Disk};
 use klamm_log::{CreateError, LeaderAppend, LogConfig, LogDirs, Move, MoveError, Replica};
 use klamm_protocol::Uuid;
-use support::dirs::{append, checkpointed, create, formatted, formatted_on, load, open, partition};
-use support::interposed::{InterposedDisk, Moment};
-use support::{batch, read_all, values};
 
 /// The move of partition 0.
 fn moving(dirs: &LogDirs) -> Move {

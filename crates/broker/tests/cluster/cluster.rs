@@ -23,7 +23,7 @@ use klamm_protocol::messages::{
 use klamm_protocol::{Decode, ErrorCode, IntoStatic, Reader, Request, Writer, frame, header};
 use tokio::sync::oneshot;
 
-use crate::network::Names;
+use crate::cluster::network::Names;
 
 /// How long a test waits for what takes milliseconds, or a few elections.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);

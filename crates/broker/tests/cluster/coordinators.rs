@@ -10,8 +10,8 @@ use klamm_protocol::messages::{
     FindCoordinatorRequest, OffsetCommitRequest, OffsetFetchRequest, StreamsGroupHeartbeatRequest,
 };
 
-use crate::cluster::{Cluster, eventually};
-use crate::replicated::Replicated;
+use crate::cluster::cluster::{Cluster, eventually};
+use crate::cluster::replicated::Replicated;
 
 fn coordinator(cluster: &Cluster, by: i32) -> i32 {
     let request =

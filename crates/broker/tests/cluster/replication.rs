@@ -11,8 +11,8 @@ use klamm_protocol::messages::{
     AlterPartitionReassignmentsRequest, DeleteRecordsRequest, UnregisterBrokerRequest,
 };
 
-use crate::cluster::eventually;
-use crate::replicated::{ALL, LEADER, Replicated};
+use crate::cluster::cluster::eventually;
+use crate::cluster::replicated::{ALL, LEADER, Replicated};
 
 #[test]
 fn acknowledged_records_outlive_their_leader() {

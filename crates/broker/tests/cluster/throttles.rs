@@ -4,9 +4,9 @@ use std::time::{Duration, Instant};
 
 use klamm_protocol::ErrorCode;
 
-use crate::cluster::Resource;
-use crate::replicated::{ALL, LEADER, Replicated};
-use crate::replication::reassign;
+use crate::cluster::cluster::Resource;
+use crate::cluster::replicated::{ALL, LEADER, Replicated};
+use crate::cluster::replication::reassign;
 
 /// Bytes a second.
 const RATE: &str = "2000000";

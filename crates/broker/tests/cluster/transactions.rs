@@ -8,8 +8,8 @@ use klamm_protocol::messages::{
 use klamm_protocol::{ErrorCode, Request};
 use klamm_records::{BatchBuilder, NewRecord};
 
-use crate::cluster::{Cluster, eventually};
-use crate::replicated::{ALL, Replicated};
+use crate::cluster::cluster::{Cluster, eventually};
+use crate::cluster::replicated::{ALL, Replicated};
 
 /// Asks the running nodes until one accepts the request. Returns that node and its answer.
 fn accepted<R: Request>(

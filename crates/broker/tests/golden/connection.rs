@@ -8,7 +8,7 @@ use std::time::Duration;
 use klamm_protocol::{ApiKey, Reader, Writer, frame, header};
 use serde_json::Value;
 
-use crate::layout::Layouts;
+use crate::golden::layout::Layouts;
 
 /// How long an answer may take.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);

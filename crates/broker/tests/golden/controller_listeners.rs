@@ -2,10 +2,10 @@
 
 use serde_json::json;
 
-use crate::connection::Connection;
-use crate::layout::Layouts;
-use crate::node::Node;
-use crate::{Flow, logins, player};
+use crate::golden::connection::Connection;
+use crate::golden::layout::Layouts;
+use crate::golden::node::Node;
+use crate::golden::{Flow, logins, player};
 
 /// A node that is given the leader's port of another listener would speak the wrong protocol to it.
 #[test]

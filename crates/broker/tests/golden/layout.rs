@@ -3,8 +3,8 @@
 use klamm_protocol::{ErrorCode, Reader, Records, Uuid, Writer};
 use serde_json::{Map, Value, json};
 
-use crate::schema::{Field, Fixed, Kind, Message, Struct, Type, Versions};
-use crate::{base64, parse, records};
+use crate::golden::schema::{Field, Fixed, Kind, Message, Struct, Type, Versions};
+use crate::golden::{base64, parse, records};
 
 /// Every request and response.
 pub(crate) struct Layouts(Vec<Message>);

@@ -5,9 +5,9 @@ use klamm_security::sasl::Login;
 use klamm_security::sasl::scram::{Hash, salted_password};
 use serde_json::{Value, json};
 
-use crate::base64;
-use crate::connection::Connection;
-use crate::steps::assert_no_error;
+use crate::golden::base64;
+use crate::golden::connection::Connection;
+use crate::golden::steps::assert_no_error;
 
 const ITERATIONS: u32 = 4096;
 

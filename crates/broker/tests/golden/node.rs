@@ -11,9 +11,9 @@ use klamm_log::disk::RealDisk;
 use klamm_net::TcpNetwork;
 use serde_json::json;
 
-use crate::connection::Connection;
-use crate::layout::Layouts;
-use crate::steps;
+use crate::golden::connection::Connection;
+use crate::golden::layout::Layouts;
+use crate::golden::steps;
 
 const ALL: &str = "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0 \
     auto.create.topics.enable=false group.initial.rebalance.delay.ms=0 \

@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::Flow;
-use crate::connection::Connection;
-use crate::expectation::{Bindings, fill, fill_known, unify};
-use crate::layout::Layouts;
-use crate::logins;
-use crate::node::Node;
-use crate::steps::{self, until};
+use crate::golden::Flow;
+use crate::golden::connection::Connection;
+use crate::golden::expectation::{Bindings, fill, fill_known, unify};
+use crate::golden::layout::Layouts;
+use crate::golden::logins;
+use crate::golden::node::Node;
+use crate::golden::steps::{self, until};
 
 /// How long a request is repeated (`a~`) until its answer is the expected one, and how often.
 const REPEAT_TIMEOUT: Duration = Duration::from_secs(60);

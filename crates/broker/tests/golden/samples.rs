@@ -2,9 +2,9 @@
 
 use serde_json::{Value, json};
 
-use crate::connection::Connection;
-use crate::layout::Layout;
-use crate::schema::{Field, Fixed, Struct, Type, Versions};
+use crate::golden::connection::Connection;
+use crate::golden::layout::Layout;
+use crate::golden::schema::{Field, Fixed, Struct, Type, Versions};
 
 /// Returns each API and version that ApiVersions advertises, which is the dispatch table. Logins are left
 /// out.

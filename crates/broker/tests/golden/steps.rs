@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Map, Value, json};
 
-use crate::connection::Connection;
-use crate::expectation::Bindings;
+use crate::golden::connection::Connection;
+use crate::golden::expectation::Bindings;
 
 /// How long the cluster may take for a step.
 const STEP_TIMEOUT: Duration = Duration::from_secs(60);

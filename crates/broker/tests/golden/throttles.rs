@@ -2,12 +2,12 @@
 
 use serde_json::{Value, json};
 
-use crate::connection::Connection;
-use crate::expectation::Bindings;
-use crate::layout::Layouts;
-use crate::node::Node;
-use crate::samples::{Sample, served};
-use crate::steps::{self, assert_no_error};
+use crate::golden::connection::Connection;
+use crate::golden::expectation::Bindings;
+use crate::golden::layout::Layouts;
+use crate::golden::node::Node;
+use crate::golden::samples::{Sample, served};
+use crate::golden::steps::{self, assert_no_error};
 
 /// A node with the topic `t`, whose quotas are measured over 100 seconds.
 struct Throttling<'a> {

@@ -5,11 +5,11 @@ use std::net::SocketAddr;
 
 use serde_json::{Value, json};
 
-use crate::connection::Connection;
-use crate::layout::Layouts;
-use crate::node::Node;
-use crate::samples::{Sample, served};
-use crate::{Flow, logins, player};
+use crate::golden::connection::Connection;
+use crate::golden::layout::Layouts;
+use crate::golden::node::Node;
+use crate::golden::samples::{Sample, served};
+use crate::golden::{Flow, logins, player};
 
 /// A topic, group, transaction, user, ACL, quota and token, all named `secret`.
 const SECRETS: &str = r#"topic secret 1

@@ -8,7 +8,7 @@ use klamm_protocol::messages::incremental_alter_configs_request::{AlterConfigsRe
 use klamm_protocol::messages::{DescribeQuorumRequest, IncrementalAlterConfigsRequest};
 use klamm_protocol::{ErrorCode, Request};
 
-use crate::node::{Node, PATIENCE, free_port};
+use crate::quorum::node::{Node, PATIENCE, free_port};
 
 pub(crate) struct Cluster {
     pub(crate) nodes: Vec<Node>,

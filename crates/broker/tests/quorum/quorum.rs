@@ -7,8 +7,8 @@ use klamm_protocol::messages::add_raft_voter_request::Listener;
 use klamm_protocol::messages::update_features_request::FeatureUpdateKey;
 use klamm_protocol::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest, UpdateFeaturesRequest};
 
-use crate::cluster::Cluster;
-use crate::node::{CLUSTER_ID, Node, free_port};
+use crate::quorum::cluster::Cluster;
+use crate::quorum::node::{CLUSTER_ID, Node, free_port};
 
 /// A leader that only falls silent is waited for longer than any test waits, so what happens before is not
 /// for that reason.

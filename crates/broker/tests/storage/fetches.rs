@@ -14,7 +14,7 @@ use klamm_records::{BatchBuilder, NewRecord};
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use crate::node::Node;
+use crate::storage::node::Node;
 
 /// What a client reads, and within which limits.
 #[derive(Debug)]

@@ -16,7 +16,7 @@ use klamm_metadata::snapshot::Snapshot;
 use klamm_net::TcpNetwork;
 use klamm_protocol::Uuid;
 
-use crate::node::Node;
+use crate::storage::node::Node;
 
 const CLUSTER_ID: &str = "vJFxmYduShmm2svOZLeA8Q";
 const DYNAMIC: &str = "controller.quorum.bootstrap.servers=127.0.0.1:0";

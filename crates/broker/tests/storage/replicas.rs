@@ -12,7 +12,7 @@ use klamm_protocol::messages::AlterReplicaLogDirsRequest;
 use klamm_protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use klamm_protocol::{ErrorCode, Uuid};
 
-use crate::node::{Node, PATIENCE};
+use crate::storage::node::{Node, PATIENCE};
 
 const ONE: &[&str] = &["log.dirs=/a"];
 const TWO: &[&str] = &["log.dirs=/a,/b", "metadata.log.dir=/m"];

@@ -9,7 +9,7 @@ use klamm_net::{Network, TcpNetwork};
 use klamm_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use klamm_protocol::messages::{DescribeQuorumRequest, MetadataRequest};
 
-use crate::node::Node;
+use crate::storage::node::Node;
 
 const ONE: &[&str] = &["log.dirs=/a"];
 const TWO: &[&str] = &["log.dirs=/a,/b", "metadata.log.dir=/a"];

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
-use crate::fake_broker::{FakeCluster, Incoming, Reply, TOPIC, TOPIC_ID, metadata};
-use crate::grouping::{COMMITTED_EPOCH, offset_fetch};
+use crate::scripted::fake_broker::{FakeCluster, Incoming, Reply, TOPIC, TOPIC_ID, metadata};
+use crate::scripted::grouping::{COMMITTED_EPOCH, offset_fetch};
 use klamm_client::{
     ConsumeError, Consumer, ConsumerConfig, ErrorCode, Event, OffsetSpec, StartAt, TopicPartition,
 };

@@ -11,7 +11,7 @@ use klamm_protocol::messages::{
 };
 use klamm_protocol::{ApiKey, ErrorCode};
 
-use crate::fake_broker::{FakeCluster, Incoming, Reply, metadata};
+use crate::scripted::fake_broker::{FakeCluster, Incoming, Reply, metadata};
 
 fn admin(bootstrap: &str, servers: &str) -> Admin {
     let quick = ("retry.backoff.ms", "1");

@@ -13,7 +13,7 @@ use klamm_protocol::messages::produce_response::{PartitionProduceResponse, Topic
 use klamm_protocol::messages::{ProduceRequest, ProduceResponse};
 use klamm_records::{Batch, BatchHeader, DecompressLimits, RecordIter};
 
-use crate::fake_broker::{FakeCluster, Incoming, Reply, TOPIC, TOPIC_ID};
+use crate::scripted::fake_broker::{FakeCluster, Incoming, Reply, TOPIC, TOPIC_ID};
 
 const PARTITIONS: i32 = 3;
 const RECORDS: usize = 600;

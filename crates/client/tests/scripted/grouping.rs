@@ -19,7 +19,7 @@ use klamm_protocol::messages::{
 };
 use klamm_protocol::{ApiKey, Uuid};
 
-use crate::fake_broker::{FakeCluster, Incoming, Reply, TOPIC, TOPIC_ID, metadata};
+use crate::scripted::fake_broker::{FakeCluster, Incoming, Reply, TOPIC, TOPIC_ID, metadata};
 
 /// The leader epoch that was committed with the offset.
 pub(crate) const COMMITTED_EPOCH: i32 = 3;

@@ -3,7 +3,7 @@
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use crate::fake_broker::{FakeCluster, Incoming, Reply, TOPIC, TOPIC_ID};
+use crate::scripted::fake_broker::{FakeCluster, Incoming, Reply, TOPIC, TOPIC_ID};
 use klamm_client::{Delivery, DeliveryError, ErrorCode, Producer, ProducerConfig, ProducerRecord};
 use klamm_protocol::ApiKey;
 use klamm_protocol::messages::produce_response::{

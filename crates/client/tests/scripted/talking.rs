@@ -1,6 +1,6 @@
 //! Connections: negotiation, errors by name, answers in the wrong order.
 
-use crate::fake_broker::{FakeCluster, Reply, TOPIC, api_versions};
+use crate::scripted::fake_broker::{FakeCluster, Reply, TOPIC, api_versions};
 use klamm_client::{Admin, AdminConfig, AdminError, ConnectError, ErrorCode, RequestError};
 use klamm_protocol::ApiKey;
 use klamm_protocol::messages::{ApiVersionsResponse, DeleteTopicsResponse, delete_topics_response};

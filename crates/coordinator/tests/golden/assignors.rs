@@ -7,7 +7,7 @@ use klamm_coordinator::assignor::{ConsumerAssignor, Partitions, Subscriber, Subs
 use klamm_protocol::Uuid;
 use serde_json::Value;
 
-use crate::rows;
+use crate::golden::rows;
 
 #[test]
 fn range() {

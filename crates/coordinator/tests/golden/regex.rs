@@ -2,7 +2,7 @@
 
 use klamm_coordinator::re2::TopicPattern;
 
-use crate::rows;
+use crate::golden::rows;
 
 #[test]
 fn patterns_match_as_in_re2j() {

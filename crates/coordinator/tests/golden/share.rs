@@ -2,7 +2,7 @@
 
 use klamm_coordinator::assignor::{Partitions, Subscribers, simple};
 
-use crate::assignors::compare;
+use crate::golden::assignors::compare;
 
 /// All partitions may be assigned.
 fn assign(subscribers: &Subscribers) -> Vec<Partitions> {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use klamm_coordinator::assignor::{AssignedTasks, TaskGroup, TaskId, TaskRunner, TaskSource};
 use serde_json::Value;
 
-use crate::rows;
+use crate::golden::rows;
 
 #[test]
 fn sticky() {

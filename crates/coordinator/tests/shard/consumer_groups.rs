@@ -21,7 +21,7 @@ use klamm_protocol::messages::{
 use klamm_protocol::{Decode, Encode, ErrorCode, Reader, Uuid, Writer};
 use proptest::prelude::*;
 
-use crate::driver::{Driver, Event};
+use crate::shard::driver::{Driver, Event};
 
 const GROUP: &str = "g";
 const SESSION_MS: i64 = 10_000;

@@ -5,8 +5,8 @@ use klamm_protocol::coordinator_record::{GroupKey, GroupValue};
 use klamm_protocol::messages::ConsumerProtocolSubscription;
 use klamm_protocol::{Decode, Reader};
 
-use crate::driver::Event;
-use crate::flows::Flow;
+use crate::shard::driver::Event;
+use crate::shard::flows::Flow;
 
 impl Flow {
     pub(crate) fn print(&self, event: Event) -> String {

@@ -15,8 +15,8 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::Path;
 
-use crate::driver::{Driver, Event};
-use crate::flow_text::topics;
+use crate::shard::driver::{Driver, Event};
+use crate::shard::flow_text::topics;
 use klamm_coordinator::{Answer, GroupSettings, Response, Step};
 use klamm_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use klamm_protocol::messages::leave_group_request::MemberIdentity;

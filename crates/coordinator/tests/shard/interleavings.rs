@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::driver::{Driver, Event};
+use crate::shard::driver::{Driver, Event};
 use klamm_coordinator::{Answer, GroupSettings, Moment, Response, Shard, Step};
 use klamm_protocol::ErrorCode;
 use klamm_protocol::coordinator_record::{GroupKey, GroupValue};

@@ -9,7 +9,7 @@ use klamm_protocol::messages::{
 use klamm_protocol::{ApiKey, Decode, Encode, Reader, Uuid, Writer};
 use klamm_records::{RecordIter, batches};
 
-use crate::driver::{Driver, Event};
+use crate::shard::driver::{Driver, Event};
 
 const CLIENT: &str = "golden";
 

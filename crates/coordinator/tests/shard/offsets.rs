@@ -1,6 +1,6 @@
 //! Offsets beyond the flows: transactions as they are replayed, many at once, and old records.
 
-use crate::driver::{Driver, Event};
+use crate::shard::driver::{Driver, Event};
 use klamm_coordinator::{GroupSettings, Moment, Response, Shard};
 use klamm_protocol::Uuid;
 use klamm_protocol::coordinator_record::{GroupKey, GroupValue};

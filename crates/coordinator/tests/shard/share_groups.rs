@@ -16,7 +16,7 @@ use klamm_protocol::messages::{
 };
 use klamm_protocol::{ErrorCode, Uuid};
 
-use crate::driver::{Driver, Event};
+use crate::shard::driver::{Driver, Event};
 
 const TOPIC: Uuid = Uuid([3; 16]);
 const SESSION_MS: i64 = 10_000;

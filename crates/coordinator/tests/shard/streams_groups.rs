@@ -17,7 +17,7 @@ use klamm_protocol::messages::{
 use klamm_protocol::{ErrorCode, Uuid};
 use proptest::prelude::*;
 
-use crate::driver::{Driver, Event};
+use crate::shard::driver::{Driver, Event};
 
 const GROUP: &str = "g";
 /// The process and the instance id of each member.

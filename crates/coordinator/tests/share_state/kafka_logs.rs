@@ -5,7 +5,7 @@ use klamm_protocol::coordinator_record::{ShareKey, ShareValue};
 use klamm_protocol::messages::ShareUpdateValue;
 use klamm_records::{RecordIter, batches};
 
-use crate::driver::{Driver, SETTINGS, Stored};
+use crate::share_state::driver::{Driver, SETTINGS, Stored};
 
 /// Every record of `__share_group_state-N`.
 fn golden(partition: i32) -> Vec<Stored> {

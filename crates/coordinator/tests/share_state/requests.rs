@@ -5,7 +5,7 @@ use klamm_coordinator::{
 };
 use klamm_protocol::{ErrorCode, Uuid};
 
-use crate::driver::{Driver, SETTINGS};
+use crate::share_state::driver::{Driver, SETTINGS};
 
 fn key(partition: i32) -> ShareStateKey {
     ShareStateKey { group_id: "g".to_owned(), topic_id: Uuid([7; 16]), partition }

@@ -2,7 +2,7 @@
 
 use klamm_protocol::ErrorCode;
 
-use crate::driver::Coordinator;
+use crate::transactions::driver::Coordinator;
 
 #[test]
 fn a_committed_transaction_is_complete_when_all_markers_are_written() {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use klamm_protocol::ErrorCode;
 
-use crate::driver::Coordinator;
+use crate::transactions::driver::Coordinator;
 
 struct Random(u64);
 

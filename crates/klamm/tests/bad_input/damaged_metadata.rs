@@ -4,7 +4,7 @@ use std::fs;
 use std::ops::Range;
 use std::path::Path;
 
-use crate::broker::{Broker, assert_refused, copy, flip};
+use crate::bad_input::broker::{Broker, assert_refused, copy, flip};
 
 const LOG: &str = "__cluster_metadata-0/00000000000000000000.log";
 const SNAPSHOT: &str = "__cluster_metadata-0/00000000000000000000-0000000000.checkpoint";

@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use crate::bad_input::broker::{Broker, copy, flip};
 use crate::binary::Run;
-use crate::broker::{Broker, copy, flip};
 
 const RECORDS: usize = 6000;
 

@@ -2,7 +2,7 @@
 
 use std::net::TcpStream;
 
-use crate::broker::Broker;
+use crate::bad_input::broker::Broker;
 
 const SOFT_LIMIT: u32 = 128;
 const CONNECTIONS: usize = 300;

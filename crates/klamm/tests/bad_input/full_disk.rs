@@ -4,8 +4,8 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
+use crate::bad_input::broker::Broker;
 use crate::binary::Run;
-use crate::broker::Broker;
 
 /// A volume of a few megabytes, unmounted when dropped.
 struct SmallVolume {

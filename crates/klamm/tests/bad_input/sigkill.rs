@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use klamm_client::{Producer, ProducerConfig, ProducerRecord};
 
-use crate::broker::{Broker, lasting_address};
+use crate::bad_input::broker::{Broker, lasting_address};
 
 const KILLS: usize = 6;
 /// Records acknowledged between one kill and the next.

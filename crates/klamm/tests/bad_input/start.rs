@@ -4,7 +4,7 @@ use std::fs;
 use std::net::TcpListener;
 use std::path::Path;
 
-use crate::broker::{Broker, assert_refused, contents};
+use crate::bad_input::broker::{Broker, assert_refused, contents};
 
 #[test]
 fn a_taken_port_is_named_and_no_folder_is_made() {

@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process_group};
 
-use crate::Broker;
 use crate::binary::{Run, klamm};
+use crate::broker::Broker;
 
 /// Returns the shell blocks of a page of the manual.
 fn blocks(page: &str) -> Vec<String> {

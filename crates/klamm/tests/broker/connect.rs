@@ -5,8 +5,8 @@ use std::io::{BufRead, BufReader};
 use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::Broker;
 use crate::binary::{Run, command};
+use crate::broker::Broker;
 
 /// A running worker, killed when dropped.
 struct Worker {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use klamm_client::{Acknowledgement, ConsumerConfig, ShareConsumer};
 
-use crate::Broker;
+use crate::broker::Broker;
 
 /// Starts a broker with small internal topics, short intervals and these settings.
 pub(crate) fn start_quick(data: &Path, more: &[&str]) -> Broker {

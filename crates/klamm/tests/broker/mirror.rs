@@ -9,8 +9,8 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::Broker;
 use crate::binary::{command, klamm};
+use crate::broker::Broker;
 
 const SETTINGS: &str = "clusters=A,B\nA->B.enabled=true\nemit.heartbeats.enabled=false\ntasks.max=2
     B.exactly.once.source.support=enabled\nA.consumer.isolation.level=read_committed

@@ -7,8 +7,8 @@ use std::process::Stdio;
 
 use klamm_registry::{Client, Config, Error, Schema, SchemaId, SchemaType, Server};
 
-use crate::Broker;
 use crate::binary::command;
+use crate::broker::Broker;
 
 /// Returns a broker with a registry inside, and the registry's URL.
 fn with_registry(data: &Path) -> (Broker, String) {

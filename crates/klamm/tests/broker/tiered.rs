@@ -9,10 +9,10 @@ use klamm_client::{Producer, ProducerConfig, ProducerRecord};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::Broker;
 use crate::binary::Run;
-use crate::groups::start_quick;
-use crate::released::unpack;
+use crate::broker::Broker;
+use crate::broker::groups::start_quick;
+use crate::broker::released::unpack;
 
 /// A broker with two log directories, its store, and the topic `t`.
 struct Tiered {

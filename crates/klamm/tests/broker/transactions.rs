@@ -10,9 +10,9 @@ use klamm_client::{
     TransactionError,
 };
 
-use crate::Broker;
 use crate::binary::command;
-use crate::groups::{in_time, start_quick, until_printed};
+use crate::broker::Broker;
+use crate::broker::groups::{in_time, start_quick, until_printed};
 
 fn start(data: &Path) -> Broker {
     let broker = start_quick(data, &["transaction.abort.timed.out.transaction.cleanup.interval.ms=50"]);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use klamm_client::{ConfigChange, GroupOffset, NewPartitions};
 
-use crate::clusters::*;
+use crate::exact::clusters::*;
 
 #[tokio::test]
 async fn two_mirrors_at_once_copy_batches_transactions_and_producer_state_once() {

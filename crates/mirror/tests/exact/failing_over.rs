@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use klamm_mirror::exact::Promotion;
 
-use crate::clusters::*;
+use crate::exact::clusters::*;
 
 #[tokio::test]
 async fn a_planned_promotion_copies_the_rest_and_can_be_reversed() {

@@ -8,7 +8,7 @@ use klamm_protocol::messages::ProduceRequest;
 use klamm_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use klamm_records::{BatchBuilder, MirrorAction, MirrorWrite, NewRecord};
 
-use crate::clusters::*;
+use crate::exact::clusters::*;
 
 /// Appends one record to `t` as a mirror of that epoch would.
 async fn append(site: &Site, mirror_epoch: i32, end_offset: i64, offset: i64) -> ErrorCode {

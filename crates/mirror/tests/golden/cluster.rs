@@ -14,7 +14,7 @@ use klamm_embedded::Broker;
 use klamm_mirror::MirrorFile;
 use tokio::time::{Instant, sleep};
 
-use crate::settings;
+use crate::golden::settings;
 
 pub(crate) struct Cluster {
     pub(crate) admin: Admin,

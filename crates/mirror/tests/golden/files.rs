@@ -3,7 +3,7 @@
 use klamm_connect::Error;
 use klamm_mirror::{Flow, MirrorFile, Node, Side};
 
-use crate::settings;
+use crate::golden::settings;
 
 fn file(more: &str) -> Result<MirrorFile, Error> {
     MirrorFile::new(settings(&format!(

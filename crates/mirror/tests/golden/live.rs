@@ -7,9 +7,9 @@ use klamm_connect::config::Settings;
 use klamm_mirror::{Node, OffsetSync};
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, becomes, file};
-use crate::vectors::{histories, partition};
-use crate::{hex, items, lines, number, offsets, text};
+use crate::golden::cluster::{Cluster, becomes, file};
+use crate::golden::vectors::{histories, partition};
+use crate::golden::{hex, items, lines, number, offsets, text};
 
 const RECORDED_FILE: &str = "A->B.enabled=true A->B.topics=t-.* A->B.groups=g-.* replication.factor=1
     checkpoints.topic.replication.factor=1 heartbeats.topic.replication.factor=1
@@ -81,7 +81,7 @@ async fn so_does_a_mirror_that_keeps_names_and_writes_nothing_to_its_source() {
 /// Writes the recording's input. The cleaner does not run, so `t-compact` has only its second run of records.
 async fn fill(a: &Cluster) {
     // With this topic there from the start, no reconfiguration interrupts the copy.
-    a.create("heartbeats", 1, crate::settings("cleanup.policy=compact")).await;
+    a.create("heartbeats", 1, crate::golden::settings("cleanup.policy=compact")).await;
     a.create("t-cfg", 1, recorded_configs("A")).await;
     for (topic, partitions) in [("other", 1), ("t-cfg2", 1), ("t-multi", 2)] {
         a.create(topic, partitions, Settings::new()).await;

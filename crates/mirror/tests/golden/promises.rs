@@ -6,14 +6,14 @@ use klamm_client::{
 use klamm_connect::{Plugins, Worker};
 use klamm_mirror::{Checkpoints, FlowStatus, GroupSync, MirrorFile, Node, Observer, sync_group};
 
-use crate::cluster::{Cluster, becomes};
-use crate::settings;
+use crate::golden::cluster::{Cluster, becomes};
+use crate::golden::settings;
 
 fn file(clusters: &[&Cluster], more: &str) -> MirrorFile {
     let quick = "A->B.enabled=true emit.heartbeats.enabled=false offset.storage.partitions=1 status.storage.partitions=1
         refresh.topics.interval.seconds=0 refresh.groups.interval.seconds=0 emit.checkpoints.interval.seconds=0
         B.heartbeat.interval.ms=100";
-    crate::cluster::file(clusters, &format!("{quick} {more}"))
+    crate::golden::cluster::file(clusters, &format!("{quick} {more}"))
 }
 
 async fn start(file: &MirrorFile) -> Node {

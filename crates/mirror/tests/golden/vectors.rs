@@ -7,8 +7,8 @@ use klamm_mirror::{
 };
 use serde_json::{Value, json};
 
-use crate::files::flow;
-use crate::{hex, items, lines, number, offsets, text};
+use crate::golden::files::flow;
+use crate::golden::{hex, items, lines, number, offsets, text};
 
 #[test]
 fn topics_have_mirror_makers_names() {

@@ -8,7 +8,7 @@ use klamm_quorum::log_state::EpochStart;
 use klamm_quorum::message::{EpochInfo, Fetched, FetchedBatch, FetchedContents, Request};
 use klamm_quorum::{ElectionState, LogState, OffsetAndEpoch, Output, Quorum, QuorumStart, VoterSet};
 
-use crate::network::{config, voter};
+use crate::machine::network::{config, voter};
 
 const NOW_MS: i64 = 1_000;
 const EPOCH: i32 = 5;

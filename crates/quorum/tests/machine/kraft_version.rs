@@ -3,7 +3,7 @@
 use klamm_protocol::Uuid;
 use klamm_quorum::{KRaftVersionError, ReplicaKey, VoterChangeError, VoterNode};
 
-use crate::network::{Network, voter};
+use crate::machine::network::{Network, voter};
 
 fn elected(seed: u64) -> Network {
     let mut network = Network::of(&[1, 2, 3], seed);

@@ -1,6 +1,6 @@
 //! Three and five voters: elections, replication, failover, cut-off leaders, and chaos from many seeds.
 
-use crate::network::Network;
+use crate::machine::network::Network;
 
 fn elected(ids: &[i32], seed: u64) -> Network {
     let mut network = Network::of(ids, seed);

@@ -13,7 +13,7 @@ use klamm_quorum::{
 };
 use klamm_records::batches;
 
-use crate::network::{config, voter};
+use crate::machine::network::{config, voter};
 
 fn golden(path: &str) -> Vec<u8> {
     let path = format!("{}/../protocol/golden/files/{path}", env!("CARGO_MANIFEST_DIR"));

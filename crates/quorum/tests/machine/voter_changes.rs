@@ -2,7 +2,7 @@
 
 use klamm_quorum::{ReplicaKey, VoterChangeError};
 
-use crate::network::{Network, voter};
+use crate::machine::network::{Network, voter};
 
 fn elected(ids: &[i32], voters: &[i32], seed: u64) -> Network {
     let mut network = Network::dynamic(ids, voters, seed);

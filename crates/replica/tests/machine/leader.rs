@@ -4,7 +4,7 @@ use klamm_replica::{
     FetchRefused, FollowerFetch, IsrProposal, Leader, LeaderStep, LogPosition, ProposalAnswer,
 };
 
-use crate::partition::{LAG_MS, moment, partition};
+use crate::machine::partition::{LAG_MS, moment, partition};
 
 /// The epoch of every broker.
 fn all_live(id: i32) -> Option<i64> {

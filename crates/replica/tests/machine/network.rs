@@ -8,7 +8,7 @@ use klamm_metadata::partition::Partition;
 use klamm_replica::follower::truncation;
 use klamm_replica::{EpochEnd, FollowerFetch, IsrProposal, Leader, LeaderStep, LogPosition, ProposalAnswer};
 
-use crate::partition::{LAG_MS, moment, partition};
+use crate::machine::partition::{LAG_MS, moment, partition};
 
 const BROKERS: [i32; 3] = [1, 2, 3];
 const MIN_ISR: i32 = 2;

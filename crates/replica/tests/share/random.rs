@@ -9,7 +9,7 @@ use klamm_replica::share::{
     ShareRecordSettings, StateBatch, StateWrite,
 };
 
-use crate::steps::{SETTINGS, log};
+use crate::share::steps::{SETTINGS, log};
 
 const RECORDS: i64 = 120;
 const MEMBERS: [&str; 3] = ["a", "b", "c"];

@@ -9,10 +9,10 @@ use klamm_streams::{
     WindowedCogroupedKStream, WindowedKStream, Windows,
 };
 
-use crate::datum::{Cell, Datum};
-use crate::functions::{aggregator, initializer, merger, reducer};
-use crate::script::{Call, Object, Scope};
-use crate::streams::same;
+use crate::golden::datum::{Cell, Datum};
+use crate::golden::functions::{aggregator, initializer, merger, reducer};
+use crate::golden::script::{Call, Object, Scope};
+use crate::golden::streams::same;
 
 /// Keys: only those that have no window yet can get one.
 pub(crate) trait Key: Cell {

@@ -4,7 +4,7 @@ use std::fmt::Write;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 
-use crate::{run, vectors};
+use crate::golden::{run, vectors};
 
 /// A case: its lines, each with its tag.
 pub(crate) struct Case {

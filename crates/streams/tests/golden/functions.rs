@@ -2,7 +2,7 @@
 
 use klamm_streams::{ProcessError, ProcessResult};
 
-use crate::datum::{Datum, text};
+use crate::golden::datum::{Datum, text};
 
 /// What a script's code throws.
 #[derive(Debug, thiserror::Error)]

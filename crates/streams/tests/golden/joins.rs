@@ -4,10 +4,10 @@ use std::rc::Rc;
 
 use klamm_streams::{GlobalKTable, JoinType, JoinWindows, KStream, KTable, StreamJoined};
 
-use crate::aggregates::Key;
-use crate::datum::{Cell, Datum};
-use crate::functions::{Keys, foreign_key, joiner, mapper};
-use crate::script::{Call, Object, Scope};
+use crate::golden::aggregates::Key;
+use crate::golden::datum::{Cell, Datum};
+use crate::golden::functions::{Keys, foreign_key, joiner, mapper};
+use crate::golden::script::{Call, Object, Scope};
 
 fn kind(call: &Call) -> JoinType {
     match call.operator.as_str() {

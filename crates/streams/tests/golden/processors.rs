@@ -9,10 +9,10 @@ use klamm_streams::{
     with_stores,
 };
 
-use crate::datum::{Cell, Datum, text};
-use crate::functions::Thrown;
-use crate::script::{Call, Object};
-use crate::stores::store;
+use crate::golden::datum::{Cell, Datum, text};
+use crate::golden::functions::Thrown;
+use crate::golden::script::{Call, Object};
+use crate::golden::stores::store;
 
 type Context<'c> = ProcessorContext<'c, Datum, Datum>;
 

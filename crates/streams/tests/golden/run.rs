@@ -11,13 +11,13 @@ use klamm_streams::{
     TopologyTestDriver,
 };
 
-use crate::case::{Case, hex};
-use crate::datum::Datum;
-use crate::functions::Thrown;
-use crate::processors::Scripted;
-use crate::script::{Call, Scope};
-use crate::stores;
-use crate::streams::{consumed, produced, sink_topic, topics};
+use crate::golden::case::{Case, hex};
+use crate::golden::datum::Datum;
+use crate::golden::functions::Thrown;
+use crate::golden::processors::Scripted;
+use crate::golden::script::{Call, Scope};
+use crate::golden::stores;
+use crate::golden::streams::{consumed, produced, sink_topic, topics};
 
 type Lines = Vec<(String, String)>;
 
@@ -103,7 +103,7 @@ fn build(case: &Case, scope: &Scope, config: &StreamsConfig) -> Result<Topology,
     if is_topology { Ok(scope.topology.take()) } else { scope.builder.build_with(config) }
 }
 
-fn on_builder(call: &Call, scope: &Scope) -> Option<Rc<dyn crate::script::Object>> {
+fn on_builder(call: &Call, scope: &Scope) -> Option<Rc<dyn crate::golden::script::Object>> {
     let builder = &scope.builder;
     Some(match call.operator.as_str() {
         "stream" => Rc::new(builder.stream_with(topics(call.argument(0)), consumed(call, 1))),
@@ -324,7 +324,7 @@ impl ErrorHandler for SoftHandler {
         let (topic, partition) = (context.topic.unwrap_or_default(), context.partition);
         let letter = DeadLetter {
             topic: "own-dlq".to_owned(),
-            key: Some(crate::datum::text(key).into_bytes()),
+            key: Some(crate::golden::datum::text(key).into_bytes()),
             value: Some(format!("{};{topic},{partition},{}", context.node, context.offset).into_bytes()),
             timestamp: context.timestamp,
             headers: klamm_streams::Headers::default(),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use klamm_streams::{Materialized, SharedSerde, StreamsBuilder, Topology, unnamed};
 
-use crate::datum::Cell;
+use crate::golden::datum::Cell;
 
 /// One call of the API.
 #[derive(Clone, Debug)]

@@ -2,9 +2,9 @@
 
 use klamm_streams::{List, Serde, StoreBuilder, StoreEntry, Window};
 
-use crate::case::hex;
-use crate::datum::{Cell, Datum};
-use crate::script::Call;
+use crate::golden::case::hex;
+use crate::golden::datum::{Cell, Datum};
+use crate::golden::script::Call;
 
 /// A store of one of the cases' kinds, without further settings.
 pub(crate) fn store(name: &str, kind: &str, key: &str, value: &str) -> StoreBuilder {

@@ -10,11 +10,11 @@ use klamm_streams::{
     TimestampExtractor, Topics,
 };
 
-use crate::aggregates::Key;
-use crate::datum::{Cell, Datum};
-use crate::functions::{mapper, pair, pairs, predicate, words};
-use crate::processors;
-use crate::script::{Call, Lines, Object, Scope};
+use crate::golden::aggregates::Key;
+use crate::golden::datum::{Cell, Datum};
+use crate::golden::functions::{mapper, pair, pairs, predicate, words};
+use crate::golden::processors;
+use crate::golden::script::{Call, Lines, Object, Scope};
 
 fn datum<T: Cell>(part: Option<&T>) -> Option<Datum> {
     part.map(Cell::datum)
@@ -154,7 +154,7 @@ impl<K: Key, V: Cell> Object for KStream<K, V> {
             "split" => Rc::new(Split(RefCell::new(Some(stream.split())))),
             "process" => processors::process(&stream, call),
             "processValues" => processors::process_values(&stream, call),
-            "join" | "leftJoin" | "outerJoin" => crate::joins::of_stream(&stream, call, scope),
+            "join" | "leftJoin" | "outerJoin" => crate::golden::joins::of_stream(&stream, call, scope),
             _ => {
                 end(&stream, call, scope);
                 return None;

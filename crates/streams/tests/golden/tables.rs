@@ -5,10 +5,10 @@ use std::rc::Rc;
 
 use klamm_streams::{Buffer, GlobalKTable, KGroupedTable, KTable, Materialized};
 
-use crate::aggregates::Key;
-use crate::datum::{Cell, Datum};
-use crate::functions::{aggregator, initializer, mapper, pair, predicate, reducer};
-use crate::script::{Call, Object, Scope};
+use crate::golden::aggregates::Key;
+use crate::golden::datum::{Cell, Datum};
+use crate::golden::functions::{aggregator, initializer, mapper, pair, predicate, reducer};
+use crate::golden::script::{Call, Object, Scope};
 
 impl<K: Key, V: Cell> Object for KTable<K, V> {
     fn as_any(&self) -> &dyn Any {
@@ -62,7 +62,7 @@ impl<K: Key, V: Cell> Object for KTable<K, V> {
                 "untilWindowCloses" => Rc::new(K::suppress_closed(&table, buffer(call))),
                 _ => Rc::new(table.suppress_for(call.duration("limit").expect("a limit"), buffer(call))),
             },
-            "join" | "leftJoin" | "outerJoin" => crate::joins::of_table(&table, call, scope),
+            "join" | "leftJoin" | "outerJoin" => crate::golden::joins::of_table(&table, call, scope),
             operator => panic!("table operator {operator}"),
         })
     }

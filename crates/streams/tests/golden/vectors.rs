@@ -3,8 +3,8 @@
 use klamm_client::{murmur2, partition_for_key};
 use klamm_streams::{HasSerde, Serde, SessionWindowed, SharedSerde, TimeWindowed, Uuid, Window, Windowed};
 
-use crate::case::{Case, hex};
-use crate::datum::{Cell, Datum};
+use crate::golden::case::{Case, hex};
+use crate::golden::datum::{Cell, Datum};
 
 pub(crate) fn answer(case: &Case) -> Vec<(String, String)> {
     let questions = case.with_tag("?");

@@ -15,7 +15,7 @@ use klamm_streams::{
 };
 use tempfile::TempDir;
 
-use crate::Broker;
+use crate::broker::Broker;
 
 type Outcome<T = ()> = Result<T, BoxError>;
 

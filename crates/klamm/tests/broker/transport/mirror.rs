@@ -5,7 +5,7 @@ use std::net::TcpStream;
 
 use super::site::{ALICE, PLAIN_USERS, Site};
 use crate::binary::Run;
-use crate::mirror::eventually;
+use crate::broker::mirror::eventually;
 
 const AUTHORIZER: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
     super.users=User:ANONYMOUS;User:alice;User:CN=bob

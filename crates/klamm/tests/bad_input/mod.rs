@@ -4,8 +4,6 @@
 //! Always the same is asked: one line that names the thing, nothing lost on disk, and everything that was
 //! acknowledged still there.
 
-#[path = "../binary/mod.rs"]
-mod binary;
 mod broker;
 mod damaged_metadata;
 mod damaged_partition;

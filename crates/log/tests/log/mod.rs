@@ -5,24 +5,22 @@ mod flushes;
 mod open_files;
 mod producers;
 mod reads;
-#[path = "../support/mod.rs"]
-mod support;
 mod truncation;
 
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use crate::support::interposed::{InterposedDisk, Moment};
+use crate::support::{
+    DIR, batch, batch_of, marker, open_on, open_simulated, opening, read_all, simulated, transactional,
+    values,
+};
 use klamm_log::disk::simulated::{Fault, Operation, SimulatedDisk};
 use klamm_log::disk::{Access, Disk, write_all_at};
 use klamm_log::{
     AppendError, Appended, FlushDue, LeaderAppend, Log, LogConfig, LogOpening, ProducerError, ReadError,
     verify,
-};
-use support::interposed::{InterposedDisk, Moment};
-use support::{
-    DIR, batch, batch_of, marker, open_on, open_simulated, opening, read_all, simulated, transactional,
-    values,
 };
 
 const LEADER: LeaderAppend = LeaderAppend {

@@ -1,8 +1,6 @@
 //! The way through the README: start a broker, produce, consume, look at groups and settings, stop it.
 
 mod access;
-#[path = "../binary/mod.rs"]
-mod binary;
 mod connect;
 mod groups;
 mod mirror;
@@ -18,7 +16,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use binary::{Run, command};
+use crate::binary::{Run, command};
 
 /// A running broker, killed when dropped.
 struct Broker {

@@ -1,0 +1,6 @@
+//! The tests of this crate, in one executable so that they are linked once.
+
+mod embedded;
+#[path = "released/main.rs"]
+mod released;
+mod scripted;

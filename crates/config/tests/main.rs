@@ -1,0 +1,8 @@
+//! The tests of this crate, in one executable so that they are linked once.
+
+mod alter;
+mod describe;
+mod load;
+mod properties;
+mod reference;
+mod table;

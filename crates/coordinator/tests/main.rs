@@ -1,0 +1,6 @@
+//! The tests of this crate, in one executable so that they are linked once.
+
+mod golden;
+mod shard;
+mod share_state;
+mod transactions;

@@ -1,0 +1,12 @@
+//! The tests of this crate, in one executable so that they are linked once.
+
+mod compaction;
+mod crash;
+mod dirs;
+mod golden;
+mod log;
+mod machine;
+mod many;
+mod model;
+mod moves;
+mod support;
