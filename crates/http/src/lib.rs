@@ -1,0 +1,1 @@
+//! Klamm's one HTTP server and client, and Prometheus' text format.

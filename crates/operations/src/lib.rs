@@ -1,0 +1,1 @@
+//! Health, lag, offset resets, placement and moves for any Kafka cluster.

@@ -1,0 +1,1 @@
+//! The seeded generator of every test and proof.
