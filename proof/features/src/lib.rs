@@ -1,0 +1,1 @@
+//! Turns on the same features of other crates for every test build.
