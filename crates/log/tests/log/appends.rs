@@ -159,7 +159,7 @@ fn who_appends_for_an_epoch_that_is_over_is_refused() {
 fn reserved_blocks_never_show_in_the_length_and_are_freed_by_the_close() {
     use std::os::unix::fs::MetadataExt;
     let folder = tempfile::tempdir().unwrap();
-    let (log, _) = support::open_real(opening(folder.path()));
+    let (log, _) = crate::support::open_real(opening(folder.path()));
     let file = || std::fs::metadata(folder.path().join("00000000000000000000.log")).unwrap();
     let batches = [batch(0, &[&"v".repeat(1 << 20)])];
     for _ in 0..4 {

@@ -28,7 +28,8 @@ fn a_flush_covers_all_earlier_appends() {
 fn many_threads_append_flush_and_read_at_once() {
     let temporary = tempfile::tempdir().unwrap();
     let config = LogConfig { segment_bytes: 20_000, index_interval_bytes: 200, ..LogConfig::default() };
-    let (log, _) = support::open_real(LogOpening { config: Arc::new(config), ..opening(temporary.path()) });
+    let (log, _) =
+        crate::support::open_real(LogOpening { config: Arc::new(config), ..opening(temporary.path()) });
     std::thread::scope(|scope| {
         for producer in 0..4 {
             let log = &log;

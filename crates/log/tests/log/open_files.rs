@@ -57,7 +57,7 @@ fn a_segment_stays_open_while_it_is_read() {
 #[test]
 fn a_file_stays_open_until_its_writes_are_synced() {
     let (disk, files) = (simulated(1), OpenFiles::new(1000));
-    support::sync_folders(&disk);
+    crate::support::sync_folders(&disk);
     let log = filled(Arc::new(disk.clone()), &files, Path::new(DIR));
     log.flush(30).unwrap();
     close_all_unused(&files);
