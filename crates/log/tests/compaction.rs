@@ -15,6 +15,7 @@ use klamm_log::{
     AbortedTransaction, Compacted, CompactionError, LeaderAppend, Log, LogConfig, LogDirs, LogOpening,
     OpenFiles, verify,
 };
+use klamm_random::Random;
 use klamm_records::{AcceptedBatch, BatchBuilder, Compression, NewRecord};
 
 const MAP_BYTES: u64 = 1 << 20;
@@ -357,16 +358,6 @@ fn records_without_a_key_go() {
     assert_eq!(kept(&log), [record(1, "a", Some("1"))]);
 }
 
-/// Draws numbers from a seed.
-struct Draw(u64);
-
-impl Draw {
-    fn below(&mut self, bound: u64) -> u64 {
-        self.0 = self.0.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
-        (self.0 >> 33) % bound
-    }
-}
-
 /// What every reader from the beginning must end up with.
 type Model = BTreeMap<String, Option<String>>;
 
@@ -382,7 +373,7 @@ fn without_tombstones(model: &Model) -> Model {
         .collect()
 }
 
-fn fill(log: &Log, draw: &mut Draw, model: &mut Model, count: u64) {
+fn fill(log: &Log, draw: &mut Random, model: &mut Model, count: u64) {
     for _ in 0..count {
         let records: Vec<(String, Option<String>)> = (0..1 + draw.below(4))
             .map(|_| {
@@ -401,7 +392,7 @@ fn fill(log: &Log, draw: &mut Draw, model: &mut Model, count: u64) {
 fn readers_from_the_beginning_end_up_with_the_same() {
     for seed in 0..30 {
         let (disk, log) = new_log(config());
-        let (mut draw, mut model) = (Draw(seed), Model::new());
+        let (mut draw, mut model) = (Random::new(seed), Model::new());
         for round in 0..8 {
             let count = draw.below(25);
             fill(&log, &mut draw, &mut model, count);
@@ -429,7 +420,7 @@ fn a_stop_at_any_moment_loses_nothing() {
             let opening = LogOpening { config: Arc::new(config()), ..opening(DIR) };
             let (log, _) = open_simulated(&disk, opening.clone());
             let mut model = Model::new();
-            fill(&log, &mut Draw(operations), &mut model, 20);
+            fill(&log, &mut Random::new(operations), &mut model, 20);
             let recovery_point = log.flush(log.log_end_offset()).unwrap().recovery_point;
             disk.crash_after(operations);
             let result = log.compact(&log.cleanable(0).unwrap(), MAP_BYTES, 0);

@@ -9,6 +9,7 @@ use crate::support::{
 };
 use klamm_log::disk::simulated::{Crash, SimulatedDisk};
 use klamm_log::{LeaderAppend, Log, LogConfig, LogOpening, ReadError, verify};
+use klamm_random::Random;
 
 /// What a log should hold.
 #[derive(Default)]
@@ -24,7 +25,7 @@ struct Model {
 }
 
 struct Run {
-    random: u64,
+    random: Random,
     disk: SimulatedDisk,
     log: Log,
     model: Model,
@@ -35,21 +36,11 @@ impl Run {
     fn new(seed: u64) -> Self {
         let disk = simulated(seed);
         let (log, _) = open_simulated(&disk, settings());
-        Self {
-            random: seed.wrapping_mul(0x2545_f491_4f6c_dd1d) | 1,
-            disk,
-            log,
-            model: Model::default(),
-            steps: 0,
-        }
+        Self { random: Random::new(seed), disk, log, model: Model::default(), steps: 0 }
     }
 
-    /// Xorshift; seeds only have to differ.
     fn below(&mut self, bound: i64) -> i64 {
-        self.random ^= self.random << 13;
-        self.random ^= self.random >> 7;
-        self.random ^= self.random << 17;
-        (self.random % bound.max(1) as u64) as i64
+        self.random.below(bound.max(1) as u64) as i64
     }
 
     fn step(&mut self) {

@@ -4,6 +4,7 @@
 use std::hint::black_box;
 use std::time::Instant;
 
+use klamm_random::Random;
 use klamm_records::{
     BatchBuilder, BatchHeader, Compression, DecompressLimits, NewRecord, ProduceRules, RecordIter,
     TimestampType, validate_produce,
@@ -64,12 +65,11 @@ fn rules() -> ProduceRules {
 /// Records of half-random values, as many as fit into `size_max` bytes uncompressed, but at least one.
 fn batch_of(codec: Compression, value_size: usize, size_max: usize) -> Vec<u8> {
     let mut builder = BatchBuilder::new(0).codec(codec);
-    let mut state = 1u64;
+    let mut random = Random::new(1);
     loop {
         let mut value = vec![0; value_size];
         for byte in value.iter_mut().step_by(2) {
-            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            *byte = (state >> 56) as u8;
+            *byte = random.next_u64() as u8;
         }
         let record = NewRecord { timestamp: NOW_MS, value: Some(&value), ..NewRecord::default() };
         if !builder.is_empty() && builder.size_with(&record) > size_max {
@@ -82,11 +82,8 @@ fn batch_of(codec: Compression, value_size: usize, size_max: usize) -> Vec<u8> {
 /// Records of 1 KiB of words, as compressible as log lines, `size` bytes of them uncompressed.
 fn words(codec: Compression, size: usize) -> Vec<u8> {
     let mut builder = BatchBuilder::new(0).codec(codec);
-    let mut state = 1u64;
-    let mut next = || {
-        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-        (state >> 33) as usize
-    };
+    let mut random = Random::new(1);
+    let mut next = || random.next_u64() as usize;
     let vocabulary: Vec<[u8; 8]> = (0..1024).map(|_| [0; 8].map(|_| b'a' + (next() % 26) as u8)).collect();
     for _ in 0..size / 1024 {
         let mut value = Vec::with_capacity(1024 + 8);

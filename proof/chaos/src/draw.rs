@@ -4,6 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use clap::ValueEnum;
+use klamm_random::Random;
 
 /// What is done to a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -78,43 +79,31 @@ pub(crate) struct Draw {
     pub(crate) after: Duration,
 }
 
-/// Draws from a seed (SplitMix64).
+/// Draws from a seed.
 pub(crate) struct Draws {
-    state: u64,
+    random: Random,
     nodes: u16,
     kinds: Vec<Kind>,
 }
 
 impl Draws {
     pub(crate) fn new(seed: u64, nodes: u16, kinds: Vec<Kind>) -> Self {
-        Self { state: seed, nodes, kinds }
+        Self { random: Random::new(seed), nodes, kinds }
     }
 
     pub(crate) fn draw(&mut self) -> Draw {
-        let kind = self.below(self.kinds.len() as u64) as usize;
+        let kind = self.random.below(self.kinds.len() as u64) as usize;
         let kind = self.kinds[kind];
-        let node = self.below(self.nodes.into()) as u16;
-        let distance = 1 + self.below(u64::from(self.nodes) - 1) as u16;
+        let node = self.random.below(self.nodes.into()) as u16;
+        let distance = 1 + self.random.below(u64::from(self.nodes) - 1) as u16;
         let (least, most) = kind.duration_ms();
         Draw {
             kind,
             node: node + 1,
             other: (node + distance) % self.nodes + 1,
-            lasts: Duration::from_millis(least + self.below(most - least + 1)),
-            after: Duration::from_millis(self.below(2_000)),
+            lasts: Duration::from_millis(least + self.random.below(most - least + 1)),
+            after: Duration::from_millis(self.random.below(2_000)),
         }
-    }
-
-    fn below(&mut self, bound: u64) -> u64 {
-        self.next() % bound.max(1)
-    }
-
-    fn next(&mut self) -> u64 {
-        self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.state;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
     }
 }
 

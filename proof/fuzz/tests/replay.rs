@@ -5,6 +5,8 @@ use std::panic::catch_unwind;
 use std::path::PathBuf;
 use std::sync::LazyLock;
 
+use klamm_random::Random;
+
 /// The inputs of all targets.
 static CORPUS: LazyLock<PathBuf> = LazyLock::new(|| {
     let corpus = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("corpus");
@@ -36,13 +38,8 @@ fn replay(target: &str, run: fn(&[u8])) {
 /// An input with some bytes replaced, cut out or put in; number 0 is the input itself.
 fn changed(input: &[u8], number: u64) -> Vec<u8> {
     let mut bytes = input.to_vec();
-    let mut state = 0x9e37_79b9_7f4a_7c15_u64.wrapping_mul(number + input.len() as u64 + 1);
-    let mut random = |below: usize| {
-        state ^= state << 13;
-        state ^= state >> 7;
-        state ^= state << 17;
-        (state % below.max(1) as u64) as usize
-    };
+    let mut numbers = Random::new(number + input.len() as u64);
+    let mut random = |below: usize| numbers.index(below);
     if number == 0 {
         return bytes;
     }

@@ -1,9 +1,10 @@
 //! Batches made from real ones by changing them: refused, or readable by whoever consumes them.
 
 use klamm_protocol::ErrorCode;
+use klamm_random::Random;
 use klamm_records::{DecompressLimits, batches};
 
-use crate::running::{Client, Random, Running, golden_batches, seal};
+use crate::running::{Client, Running, golden_batches, seal};
 
 /// The header's fields behind the CRC, and those in front that it does not cover.
 const FIELDS: [(usize, usize); 13] = [
@@ -97,13 +98,13 @@ fn a_changed_header_is_refused_or_harmless() {
 fn a_changed_body_is_refused_or_readable() {
     let running = Running::start(&[]);
     let mut client = running.client();
-    let mut random = Random(7);
+    let mut random = Random::new(7);
     for (name, batch) in golden_batches() {
         for round in 0..300 {
             let mut changed = batch.clone();
-            for _ in 0..=random.below(3) {
-                let at = 61 + random.below(batch.len() - 61);
-                changed[at] = random.next() as u8;
+            for _ in 0..=random.index(3) {
+                let at = 61 + random.index(batch.len() - 61);
+                changed[at] = random.next_u64() as u8;
             }
             let is_same = changed == batch;
             let what = format!("{name}, round {round}");

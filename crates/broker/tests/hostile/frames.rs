@@ -2,9 +2,9 @@
 
 use std::io::Write;
 
-use crate::running::{
-    Random, Reaction, Running, framed, golden_request, reaction, read_frame, resident_bytes,
-};
+use klamm_random::Random;
+
+use crate::running::{Reaction, Running, framed, golden_request, reaction, read_frame, resident_bytes};
 
 /// Requests with every kind of field.
 const REQUESTS: [(&str, i16); 7] = [
@@ -37,14 +37,14 @@ fn sizes_that_no_frame_has_close_the_connection() {
 #[test]
 fn random_bytes_are_no_danger() {
     let running = Running::start(&[]);
-    let mut random = Random(1);
+    let mut random = Random::new(1);
     for round in 0..400 {
-        let length = random.below(2000);
-        let mut bytes: Vec<u8> = (0..length).map(|_| random.next() as u8).collect();
+        let length = random.index(2000);
+        let mut bytes: Vec<u8> = (0..length).map(|_| random.next_u64() as u8).collect();
         // Most of them get past the size and to some API's decoder.
         if round % 4 != 0 && bytes.len() > 8 {
-            bytes[0..2].copy_from_slice(&(random.below(70) as i16).to_be_bytes());
-            bytes[2..4].copy_from_slice(&(random.below(14) as i16).to_be_bytes());
+            bytes[0..2].copy_from_slice(&(random.index(70) as i16).to_be_bytes());
+            bytes[2..4].copy_from_slice(&(random.index(14) as i16).to_be_bytes());
             bytes = framed(&bytes);
         }
         reaction(&mut running.connect(), &bytes);

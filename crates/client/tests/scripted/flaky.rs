@@ -11,6 +11,7 @@ use klamm_client::{ErrorCode, Producer, ProducerConfig, ProducerRecord};
 use klamm_protocol::ApiKey;
 use klamm_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
 use klamm_protocol::messages::{ProduceRequest, ProduceResponse};
+use klamm_random::Random;
 use klamm_records::{Batch, BatchHeader, DecompressLimits, RecordIter};
 
 use crate::scripted::fake_broker::{FakeCluster, Incoming, Reply, TOPIC, TOPIC_ID};
@@ -59,31 +60,24 @@ impl PartitionLog {
 
 struct Flaky {
     logs: BTreeMap<i32, PartitionLog>,
-    random: u64,
+    random: Random,
 }
 
 impl Flaky {
     fn new(seed: u64) -> Self {
         let logs = (0..PARTITIONS).map(|partition| (partition, PartitionLog::default())).collect();
-        Self { logs, random: seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1 }
-    }
-
-    fn chance(&mut self, percent: u64) -> bool {
-        self.random ^= self.random << 13;
-        self.random ^= self.random >> 7;
-        self.random ^= self.random << 17;
-        self.random % 100 < percent
+        Self { logs, random: Random::new(seed) }
     }
 
     fn produce(&mut self, request: &Incoming) -> Reply {
-        if self.chance(3) {
+        if self.random.percent(3) {
             return Reply::Close;
         }
         let request: ProduceRequest<'_> = request.decode();
         let mut partition_responses = Vec::new();
         for partition in &request.topic_data[0].partition_data {
             let bytes = partition.records.as_ref().and_then(|r| r.as_bytes()).expect("records");
-            let refused = self.chance(10).then_some(ErrorCode::NOT_ENOUGH_REPLICAS);
+            let refused = self.random.percent(10).then_some(ErrorCode::NOT_ENOUGH_REPLICAS);
             let log = self.logs.get_mut(&partition.index).expect("a partition of the topic");
             let appended = refused.map_or_else(|| log.append(bytes), Err);
             partition_responses.push(PartitionProduceResponse {
@@ -93,7 +87,7 @@ impl Flaky {
                 ..Default::default()
             });
         }
-        if self.chance(3) {
+        if self.random.percent(3) {
             // Stored, but nobody is told.
             return Reply::Close;
         }

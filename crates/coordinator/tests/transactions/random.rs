@@ -3,19 +3,9 @@
 use std::collections::BTreeMap;
 
 use klamm_protocol::ErrorCode;
+use klamm_random::Random;
 
 use crate::transactions::driver::Coordinator;
-
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, bound: u64) -> u64 {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        self.0 % bound
-    }
-}
 
 /// A producer as it sees itself, and what it was told of its transactions.
 #[derive(Default)]
@@ -34,7 +24,7 @@ fn what_a_producer_was_told_stays_true() {
 }
 
 fn play(seed: u64) {
-    let mut random = Random(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+    let mut random = Random::new(seed);
     let mut it = Coordinator::new(2);
     let ids = ["a", "b", "c"];
     let mut producers: Vec<Producer> = ids.iter().map(|_| Producer::default()).collect();

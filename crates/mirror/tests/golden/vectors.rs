@@ -5,6 +5,7 @@ use klamm_connect::config::{Config, ConfigDef, Settings};
 use klamm_mirror::{
     Checkpoint, Checkpoints, Heartbeat, OffsetPair, OffsetSync, ReplicationPolicy, SyncHistory, SyncSchedule,
 };
+use klamm_random::Random;
 use serde_json::{Value, json};
 
 use crate::golden::files::flow;
@@ -191,11 +192,8 @@ fn a_checkpoint_goes_back_only_with_its_group() {
 /// The source has gaps, and the mirror crashes now and then and copies records again.
 #[test]
 fn a_translation_never_skips_a_record() {
-    let mut seed = 18_u64;
-    let mut random = |below: usize| {
-        seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-        (seed >> 33) as usize % below
-    };
+    let mut numbers = Random::new(18);
+    let mut random = |below: usize| numbers.index(below);
     for lag_max in 0..40 {
         let source: Vec<i64> = (0..200).filter(|_| random(10) > 0).collect();
         let (mut schedule, mut next, mut target, mut syncs) =

@@ -1,6 +1,7 @@
 //! Bytes that no Kafka would send: cut short, changed at random, or written for another version.
 
 use klamm_protocol::{EncodeError, Reader, header};
+use klamm_random::Random;
 
 use crate::{codecs::Codec, exchanges::exchanges, golden};
 
@@ -32,12 +33,12 @@ fn every_truncated_request_frame_is_an_error() {
 /// Whatever decodes is a message: it encodes in the same version, and the result stays what it is.
 #[test]
 fn what_decodes_encodes() {
-    let mut random = Random(0x6b6c_616d_6d00_0001);
+    let mut random = Random::new(0x6b6c_616d_6d00_0001);
     let mut decoded = 0;
     for vector in golden::vectors() {
         let codec = Codec::of(&vector.name);
         for _ in 0..40 {
-            let bytes = random.mutate(&vector.bytes);
+            let bytes = mutate(&mut random, &vector.bytes);
             let Ok(transcoded) = (codec.transcode)(&bytes, vector.version, vector.version) else { continue };
             let encoded = transcoded.encoded.expect("what decodes encodes");
             codec.assert_round_trip(&encoded, vector.version);
@@ -72,35 +73,19 @@ fn other_versions_carry_a_message_or_refuse_it() {
     assert!(carried > 5_000 && refused > 500, "{carried} carried, {refused} refused");
 }
 
-/// A small generator (xorshift); one seed, one run.
-struct Random(u64);
-
-impl Random {
-    fn next(&mut self) -> u64 {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        self.0
-    }
-
-    fn below(&mut self, end: usize) -> usize {
-        (self.next() % end.max(1) as u64) as usize
-    }
-
-    /// The bytes with one to four small changes, such as bring lengths, counts and numbers to their edges.
-    fn mutate(&mut self, bytes: &[u8]) -> Vec<u8> {
-        let mut bytes = bytes.to_vec();
-        for _ in 0..1 + self.below(4) {
-            let at = self.below(bytes.len());
-            let edge = [0x00, 0x01, 0x7f, 0x80, 0xff][self.below(5)];
-            match (self.below(5), bytes.get_mut(at)) {
-                (0, Some(byte)) => *byte = edge,
-                (1, Some(byte)) => *byte ^= 1 << self.below(8),
-                (2, Some(byte)) => *byte = self.next() as u8,
-                (3, Some(_)) => drop(bytes.remove(at)),
-                _ => bytes.insert(at, edge),
-            }
+/// The bytes with one to four small changes, such as bring lengths, counts and numbers to their edges.
+fn mutate(random: &mut Random, bytes: &[u8]) -> Vec<u8> {
+    let mut bytes = bytes.to_vec();
+    for _ in 0..1 + random.index(4) {
+        let at = random.index(bytes.len());
+        let edge = [0x00, 0x01, 0x7f, 0x80, 0xff][random.index(5)];
+        match (random.index(5), bytes.get_mut(at)) {
+            (0, Some(byte)) => *byte = edge,
+            (1, Some(byte)) => *byte ^= 1 << random.index(8),
+            (2, Some(byte)) => *byte = random.next_u64() as u8,
+            (3, Some(_)) => drop(bytes.remove(at)),
+            _ => bytes.insert(at, edge),
         }
-        bytes
     }
+    bytes
 }

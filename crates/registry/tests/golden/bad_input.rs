@@ -1,5 +1,6 @@
 //! Damaged, huge and circular schemas are answered, and an address in a schema is never dialled.
 
+use klamm_random::Random;
 use serde_json::{Value, json};
 
 use crate::node::Node;
@@ -7,15 +8,14 @@ use crate::text;
 use crate::values::{AVRO, JSON, PROTOBUF};
 
 /// Damages bytes, from a seed.
-pub(crate) struct Damage(pub(crate) u64);
+pub(crate) struct Damage(pub(crate) Random);
 
 impl Damage {
     /// Replaces a few bytes by a few from elsewhere.
     pub(crate) fn of(&mut self, bytes: &[u8]) -> Vec<u8> {
         let [cut, copied] = [(); 2].map(|()| {
-            self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            let start = (self.0 >> 33) as usize % bytes.len();
-            start..bytes.len().min(start + (self.0 >> 61) as usize)
+            let start = self.0.index(bytes.len());
+            start..bytes.len().min(start + self.0.index(8))
         });
         [&bytes[..cut.start], &bytes[copied], &bytes[cut.end..]].concat()
     }
@@ -28,7 +28,7 @@ fn register(node: &mut Node, schema_type: &str, schema: &str) -> Value {
 #[test]
 fn a_damaged_schema_is_refused_or_kept_as_a_stable_text() {
     for (schema_type, whole) in [("AVRO", AVRO), ("JSON", JSON), ("PROTOBUF", PROTOBUF)] {
-        let (mut damage, mut kept) = (Damage(7), 0);
+        let (mut damage, mut kept) = (Damage(Random::new(7)), 0);
         for _ in 0..300 {
             let (mut node, damaged) =
                 (Node::empty(), String::from_utf8(damage.of(whole.as_bytes())).unwrap());

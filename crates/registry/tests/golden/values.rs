@@ -1,5 +1,6 @@
 //! Typed values through the serdes: every kind of field, evolution, and values that do not fit.
 
+use klamm_random::Random;
 use klamm_registry::{Deserializer, Payload, Reference, Schema, SchemaType, Serializer};
 use prost_reflect::prost_types::Duration;
 use serde::{Deserialize, Serialize};
@@ -37,7 +38,7 @@ async fn check(schema: Schema, good: Value, bad: &[(Value, &str)]) {
     let (mut deserializer, frame) = (Deserializer::new(client), serializer.serialize(&good).unwrap());
     assert_eq!(deserializer.to_json(Payload::new(&frame)).await.unwrap(), good);
     assert!(deserializer.to_json(Payload::new(&frame[..frame.len() - 1])).await.is_err());
-    let mut damage = Damage(1);
+    let mut damage = Damage(Random::new(1));
     for _ in 0..300 {
         let _ = deserializer.to_json(Payload::new(&[&frame[..5], &damage.of(&frame[5..])].concat())).await;
     }

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use klamm_metadata::partition::Partition;
+use klamm_random::Random;
 use klamm_replica::follower::truncation;
 use klamm_replica::{EpochEnd, FollowerFetch, IsrProposal, Leader, LeaderStep, LogPosition, ProposalAnswer};
 
@@ -45,7 +46,7 @@ enum Message {
 
 struct Network {
     now_ms: i64,
-    seed: u64,
+    random: Random,
     brokers: BTreeMap<i32, Broker>,
     partition: Partition,
     /// Registered and unfenced brokers, with their epochs.
@@ -85,7 +86,7 @@ impl Network {
         });
         let mut network = Self {
             now_ms: 0,
-            seed: seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1,
+            random: Random::new(seed),
             brokers: brokers.collect(),
             partition: partition(1, (1, 1), &BROKERS, &BROKERS),
             live,
@@ -101,10 +102,7 @@ impl Network {
     }
 
     fn draw(&mut self, below: u64) -> u64 {
-        self.seed ^= self.seed << 13;
-        self.seed ^= self.seed >> 7;
-        self.seed ^= self.seed << 17;
-        (self.seed >> 11) % below
+        self.random.below(below)
     }
 
     fn send(&mut self, from: i32, to: i32, message: Message) {

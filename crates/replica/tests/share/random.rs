@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use klamm_random::Random;
 use klamm_replica::share::{
     Acknowledgement, AcquireMode, Acquisition, DeadLetter, FetchedBatches, RecordState, SharePartition,
     ShareRecordSettings, StateBatch, StateWrite,
@@ -13,22 +14,6 @@ use crate::share::steps::{SETTINGS, log};
 
 const RECORDS: i64 = 120;
 const MEMBERS: [&str; 3] = ["a", "b", "c"];
-
-/// Numbers from a seed (xorshift).
-struct Chance(u64);
-
-impl Chance {
-    fn below(&mut self, end: u64) -> u64 {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        self.0 % end
-    }
-
-    fn one_in(&mut self, count: u64) -> bool {
-        self.below(count) == 0
-    }
-}
 
 /// What a share coordinator does, record by record.
 #[derive(Default)]
@@ -62,7 +47,7 @@ impl Stored {
 }
 
 struct World {
-    chance: Chance,
+    chance: Random,
     settings: ShareRecordSettings,
     partition: SharePartition,
     stored: Stored,
@@ -77,11 +62,11 @@ struct World {
 
 impl World {
     fn new(seed: u64) -> Self {
-        let mut chance = Chance(seed | 1);
+        let mut chance = Random::new(seed);
         let settings = ShareRecordSettings {
             delivery_count_limit: 2 + chance.below(5) as i16,
             max_record_locks: 5 + chance.below(50) as i64,
-            has_dead_letter_topic: chance.one_in(2),
+            has_dead_letter_topic: chance.below(2) == 0,
             ..SETTINGS
         };
         let (partition, _) = SharePartition::load(settings.clone(), (0, 0), 0, &[]).unwrap();
@@ -112,7 +97,7 @@ impl World {
                 self.held.remove(member);
                 self.on_their_way.extend(write);
             }
-            _ if self.chance.one_in(8) => self.lose_leader(),
+            _ if self.chance.below(8) == 0 => self.lose_leader(),
             _ => _ = self.held.remove(member),
         }
         self.partition.check_invariants();
@@ -156,7 +141,7 @@ impl World {
         }
         let at = self.chance.below(self.on_their_way.len() as u64) as usize;
         let write = self.on_their_way.remove(at);
-        let is_stored = is_calm || !self.chance.one_in(4);
+        let is_stored = is_calm || self.chance.below(4) > 0;
         if is_stored {
             self.stored.store(&write);
             let accepted = write.batches.iter().filter(|batch| batch.state == RecordState::Acknowledged);
@@ -195,7 +180,7 @@ impl World {
 #[test]
 fn no_record_is_lost() {
     for seed in 1_u64..400 {
-        let mut world = World::new(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+        let mut world = World::new(seed);
         (0..300).for_each(|_| world.step(false));
         let mut steps = 0;
         while world.partition.start_offset() < RECORDS {

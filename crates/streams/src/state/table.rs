@@ -277,11 +277,8 @@ mod tests {
         let folder = Folder::new(temporary.path().join("table"), 1 << 16);
         let mut table = Table::new(Some(folder.clone()));
         let (mut model, mut saved) = (BTreeMap::<Vec<u8>, Vec<u8>>::new(), BTreeMap::new());
-        let mut seed = 1_u64;
-        let mut below = |limit: usize| {
-            seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            (seed >> 33) as usize % limit
-        };
+        let mut random = klamm_random::Random::new(1);
+        let mut below = |limit: usize| random.index(limit);
         for step in 0..6000_u32 {
             // Runs of zeros around the inline length are the hard cases of a blob's order.
             let key = [vec![0; below(34)], vec![below(3) as u8; below(3)]].concat();

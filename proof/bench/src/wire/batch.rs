@@ -1,5 +1,6 @@
 //! Batches made before the clock runs.
 
+use klamm_random::Random;
 use klamm_records::{BatchBuilder, Compression, NewRecord};
 
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -60,33 +61,25 @@ fn now_ms() -> i64 {
 /// Text that compresses about as well as log lines do, the same in every run.
 struct Words {
     vocabulary: Vec<[u8; 8]>,
-    state: u64,
+    random: Random,
 }
 
 impl Words {
     fn new() -> Self {
-        let mut words = Self { vocabulary: Vec::new(), state: 0x9e37_79b9_7f4a_7c15 };
+        let mut words = Self { vocabulary: Vec::new(), random: Random::new(1) };
         for _ in 0..1024 {
-            let letters = words.next().to_le_bytes().map(|byte| b'a' + byte % 26);
+            let letters = words.random.next_u64().to_le_bytes().map(|byte| b'a' + byte % 26);
             words.vocabulary.push(letters);
         }
         words
     }
 
-    /// xorshift64.
-    fn next(&mut self) -> u64 {
-        self.state ^= self.state << 13;
-        self.state ^= self.state >> 7;
-        self.state ^= self.state << 17;
-        self.state
-    }
-
     fn text(&mut self, len: usize) -> Vec<u8> {
         let mut text = Vec::with_capacity(len + 8);
         while text.len() < len {
-            let at = self.next() as usize % self.vocabulary.len();
+            let at = self.random.next_u64() as usize % self.vocabulary.len();
             let word = self.vocabulary[at];
-            text.extend_from_slice(&word[..3 + self.next() as usize % 5]);
+            text.extend_from_slice(&word[..3 + self.random.next_u64() as usize % 5]);
             text.push(b' ');
         }
         text.truncate(len);

@@ -10,7 +10,7 @@ use klamm_protocol::{ApiKey, Decode, Encode, ErrorCode, Reader, Records, Writer,
 use klamm_records::BatchHeader;
 
 use super::golden;
-use super::mutation::Random;
+use super::mutation::Mutator;
 use super::siege::{Siege, in_parallel};
 use super::wire::{Answer, Connection};
 use crate::check::{Fault, Verdict, expect, rows};
@@ -54,7 +54,7 @@ fn read_back(stage: &Stage<'_>, address: &str, topic: &str) -> Verdict {
 
 /// How many batches were accepted.
 fn attack(address: &str, topic: &str, batches: &[Vec<u8>], seed: u64, count: usize) -> Verdict<usize> {
-    let mut random = Random(seed);
+    let mut random = Mutator::new(seed);
     let mut accepted = 0;
     let mut connection = Connection::open(address, PATIENCE)?;
     for number in 0..count {
@@ -74,7 +74,7 @@ fn attack(address: &str, topic: &str, batches: &[Vec<u8>], seed: u64, count: usi
 
 /// Every other one gets the length and the CRC of its bytes, so that changes reach what lies behind those
 /// checks.
-fn batch(random: &mut Random, batches: &[Vec<u8>]) -> Vec<u8> {
+fn batch(random: &mut Mutator, batches: &[Vec<u8>]) -> Vec<u8> {
     let mut batch = random.of(batches).clone();
     random.mutate(&mut batch, batches);
     if random.below(2) == 0 && batch.len() >= BatchHeader::SIZE {

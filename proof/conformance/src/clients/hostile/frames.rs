@@ -6,7 +6,7 @@ use klamm_protocol::ApiKey;
 
 use super::golden;
 use super::messages::{answers, api, is_malformed};
-use super::mutation::Random;
+use super::mutation::Mutator;
 use super::siege::{Siege, in_parallel};
 use super::wire::{Answer, Connection, with_size};
 use crate::check::{Verdict, expect};
@@ -68,7 +68,7 @@ pub(super) fn malformed_frames(stage: &Stage<'_>) -> Verdict {
 }
 
 fn attack(address: &str, requests: &[Vec<u8>], seed: u64, count: usize) -> Verdict<Tally> {
-    let mut random = Random(seed);
+    let mut random = Mutator::new(seed);
     let mut tally = Tally::default();
     let mut connection = None;
     for _ in 0..count {
@@ -98,7 +98,7 @@ fn attack(address: &str, requests: &[Vec<u8>], seed: u64, count: usize) -> Verdi
     Ok(tally)
 }
 
-fn frame(random: &mut Random, requests: &[Vec<u8>]) -> Vec<u8> {
+fn frame(random: &mut Mutator, requests: &[Vec<u8>]) -> Vec<u8> {
     let mut frame = random.of(requests).clone();
     random.mutate(&mut frame, requests);
     let is_harmless =
@@ -110,7 +110,7 @@ fn frame(random: &mut Random, requests: &[Vec<u8>]) -> Vec<u8> {
     frame
 }
 
-fn with_wrong_size(random: &mut Random, frame: &[u8]) -> Vec<u8> {
+fn with_wrong_size(random: &mut Mutator, frame: &[u8]) -> Vec<u8> {
     let mut bytes = with_size(frame);
     let wrong =
         [0, 1, i32::MAX, -1, i32::MIN, 104_857_601, 90 << 20, frame.len() as i32 + 1, frame.len() as i32 / 2];

@@ -1,27 +1,26 @@
 //! Changing bytes at random, the same way each time for the same seed.
 
+use klamm_random::Random;
+
 /// Where lengths, counts and offsets hurt.
 const NASTY: [i64; 10] =
     [0, -1, -2, 1, i32::MAX as i64, i32::MIN as i64, i64::MAX, i64::MIN, 0x7fff, 0x00ff_ffff];
 
-/// A sequence of random numbers (SplitMix64).
-pub(super) struct Random(pub(super) u64);
+/// Changes bytes, from a seed.
+pub(super) struct Mutator(Random);
 
-impl Random {
-    pub(super) fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
+impl Mutator {
+    pub(super) fn new(seed: u64) -> Self {
+        Self(Random::new(seed))
     }
 
     /// Below `end`; 0 if that is 0.
     pub(super) fn below(&mut self, end: usize) -> usize {
-        (self.next() % end.max(1) as u64) as usize
+        self.0.index(end)
     }
 
     pub(super) fn of<'a, T>(&mut self, all: &'a [T]) -> &'a T {
-        &all[self.below(all.len())]
+        self.0.pick(all)
     }
 
     /// Changes bytes in one to three ways; `others` lend theirs.
@@ -55,7 +54,7 @@ impl Random {
 
     fn insert(&mut self, bytes: &mut Vec<u8>) {
         let at = self.below(bytes.len());
-        let new: Vec<u8> = (0..=self.below(16)).map(|_| self.next() as u8).collect();
+        let new: Vec<u8> = (0..=self.below(16)).map(|_| self.0.next_u64() as u8).collect();
         bytes.splice(at..at, new);
     }
 
@@ -75,7 +74,7 @@ impl Random {
     /// API key and version are a frame's first bytes, and a batch's base offset.
     fn vary_header(&mut self, bytes: &mut [u8]) {
         let at = self.below(4);
-        let new = self.next() as u8;
+        let new = self.0.next_u64() as u8;
         bytes.iter_mut().skip(at).take(1).for_each(|byte| *byte = new);
     }
 }
