@@ -3,14 +3,16 @@
 use std::io::{BufRead, BufReader, Lines, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
-use std::process::{Child, ChildStderr, Command, Stdio};
+use std::process::{ChildStderr, Command, Stdio};
 use std::time::{Duration, Instant};
+
+use klamm_peers::launcher::{Process, Signal, free_ports_from};
 
 use crate::binary::{Run, command};
 
 /// A running cluster; it is killed when dropped, and ends its nodes with it.
 struct DevCluster {
-    process: Child,
+    process: Process,
     lines: Lines<BufReader<ChildStderr>>,
 }
 
@@ -25,8 +27,8 @@ impl DevCluster {
         let (folder, port, nodes) = (folder.to_str().unwrap(), base_port.to_string(), nodes.to_string());
         let arguments = ["cluster", "dev", "--nodes", &nodes, "--data", folder, "--base-port", &port];
         let console = format!("--console=127.0.0.1:{port}");
-        let mut process =
-            command(&arguments).arg(console).stderr(Stdio::piped()).spawn().expect("the binary was built");
+        let mut process = Process::spawn(command(&arguments).arg(console).stderr(Stdio::piped()))
+            .expect("the binary was built");
         let lines = BufReader::new(process.stderr.take().expect("it is piped")).lines();
         Self { process, lines }
     }
@@ -38,23 +40,10 @@ impl DevCluster {
     }
 
     fn stop(mut self) {
-        interrupt(&self.process);
+        self.process.signal(Signal::INT).unwrap();
         let rest: Vec<String> = self.lines.by_ref().map_while(Result::ok).collect();
         assert!(self.process.wait().unwrap().success(), "{rest:?}");
     }
-}
-
-impl Drop for DevCluster {
-    fn drop(&mut self) {
-        // It may have ended already.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
-}
-
-fn interrupt(process: &Child) {
-    let sent = Command::new("kill").args(["-INT", &process.id().to_string()]).status();
-    assert!(sent.expect("there is a kill command").success());
 }
 
 /// A port that is free, with one that is free where the controller will listen.
@@ -64,13 +53,7 @@ fn free_port() -> u16 {
 
 /// The first of so many ports in a row that are free, with as many where the controllers will listen.
 fn free_ports(nodes: u16) -> u16 {
-    let rows = std::iter::repeat_with(|| {
-        let first = TcpListener::bind("127.0.0.1:0").ok()?.local_addr().ok()?.port();
-        let is_free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
-        (first < 60_000 && (0..nodes).all(|n| is_free(first + n) && is_free(first + 100 + n)))
-            .then_some(first)
-    });
-    rows.take(100).flatten().next().expect("some ports are free")
+    free_ports_from(&Vec::from_iter((0..nodes).flat_map(|node| [node, 100 + node]))).unwrap()
 }
 
 #[test]
@@ -145,14 +128,15 @@ fn client(port: u16, arguments: &[&str]) -> Command {
 }
 
 /// Begins to move a topic of a few megabytes from node 1 to node 2, at a byte per second.
-fn begin_slow_move(port: u16, topic: &str) -> Child {
+fn begin_slow_move(port: u16, topic: &str) -> Process {
     out(port, &["topic", "create", topic, "--replica-assignment", "1"]);
     let mut producer = client(port, &["produce", topic]).stdin(Stdio::piped()).spawn().unwrap();
     let records = format!("{}\n", "x".repeat(1_000)).repeat(4_000);
     producer.stdin.take().unwrap().write_all(records.as_bytes()).unwrap();
     assert!(producer.wait().unwrap().success());
     let arguments = ["partition", "reassign", "--topic", topic, "--to", "2", "--throttle", "1", "--execute"];
-    let moving = client(port, &arguments).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let moving =
+        Process::spawn(client(port, &arguments).stdout(Stdio::piped()).stderr(Stdio::piped())).unwrap();
     let deadline = Instant::now() + Duration::from_secs(20);
     while !out(port, &["partition", "reassign", "--status"]).contains(&format!("{topic}-0")) {
         assert!(Instant::now() < deadline, "it does not move");
@@ -173,10 +157,10 @@ fn a_throttle_does_not_outlive_its_move() {
     let port = free_ports(2);
     let mut cluster = DevCluster::of(2, folder.path(), port);
     cluster.line_with("klamm: cluster of 2 nodes is ready on ");
-    let moving = begin_slow_move(port, "stopped");
+    let mut moving = begin_slow_move(port, "stopped");
     assert!(is_throttled(port, "stopped"));
-    interrupt(&moving);
-    let stopped: Run = moving.wait_with_output().unwrap().into();
+    moving.signal(Signal::INT).unwrap();
+    let stopped: Run = moving.output().unwrap().into();
     assert_eq!(stopped.code, 1, "{}", stopped.err);
     assert!(stopped.err.contains("stopped before all was moved"), "{}", stopped.err);
     assert!(!is_throttled(port, "stopped"));

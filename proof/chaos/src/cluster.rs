@@ -5,6 +5,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use klamm_client::{Admin, AdminConfig, Quorum, Uuid};
+use klamm_peers::launcher;
 use tokio::time::Instant;
 
 use crate::arguments::Arguments;
@@ -93,10 +94,8 @@ impl Cluster {
     }
 
     fn format_node(&self, node: &Node, voters: &[&str]) -> Result<()> {
-        let file = node.settings();
-        let mut command = Command::new(&self.klamm);
-        command.args(["format", "--cluster-id", &self.cluster_id, "--config"]).arg(file).args(voters);
-        output_of(&mut command).map(|_| ())
+        let mut command = launcher::format_command(&self.klamm, &self.cluster_id, &node.settings());
+        output_of(command.args(voters)).map(|_| ())
     }
 
     /// Where clients reach the nodes, each by itself.

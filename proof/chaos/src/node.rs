@@ -3,10 +3,10 @@
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Command, Stdio};
+use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process};
+use klamm_peers::launcher::{Process, Signal};
 
 use crate::failure::{Failure, Result};
 
@@ -23,7 +23,7 @@ pub(crate) struct Node {
     folder: PathBuf,
     /// What runs it, without the file.
     command: Vec<String>,
-    process: Option<Child>,
+    process: Option<Process>,
     has_own_disk: bool,
 }
 
@@ -43,7 +43,7 @@ impl Node {
     }
 
     pub(crate) fn pid(&self) -> Option<u32> {
-        self.process.as_ref().map(Child::id)
+        self.process.as_ref().map(|process| process.id())
     }
 
     /// Starts the process, unless it runs.
@@ -51,22 +51,20 @@ impl Node {
         if self.process.is_some() {
             return Ok(());
         }
-        let mut log = OpenOptions::new().create(true).append(true).open(self.folder.join("log.txt"))?;
-        writeln!(log, "--- start")?;
+        let log = self.folder.join("log.txt");
+        writeln!(OpenOptions::new().create(true).append(true).open(&log)?, "--- start")?;
         let (program, arguments) =
             self.command.split_first().ok_or_else(|| Failure::new("the node command is empty"))?;
         let mut command = Command::new(program);
         command.args(arguments).arg(self.settings());
-        command.stdin(Stdio::piped()).stdout(log.try_clone()?).stderr(log);
-        let spawned = command.spawn();
+        let spawned = Process::spawn_logged(command.stdin(Stdio::piped()), &log);
         self.process = Some(spawned.map_err(|error| Failure::new(format!("cannot run {program}: {error}")))?);
         Ok(())
     }
 
     pub(crate) fn kill(&mut self) -> Result<()> {
         if let Some(mut process) = self.process.take() {
-            process.kill()?;
-            process.wait()?;
+            process.kill_and_wait()?;
         }
         Ok(())
     }
@@ -74,17 +72,8 @@ impl Node {
     /// SIGTERM; false if it had to be killed.
     pub(crate) async fn stop(&mut self) -> Result<bool> {
         let Some(mut process) = self.process.take() else { return Ok(true) };
-        kill_process(Pid::from_child(&process), Signal::TERM)?;
-        let deadline = Instant::now() + STOP_TIME_MAX;
-        while Instant::now() < deadline {
-            if process.try_wait()?.is_some() {
-                return Ok(true);
-            }
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-        process.kill()?;
-        process.wait()?;
-        Ok(false)
+        let stopping = tokio::task::spawn_blocking(move || process.stop(STOP_TIME_MAX));
+        Ok(stopping.await.map_err(io::Error::other)??.is_some())
     }
 
     /// Whether the process has ended though nobody asked it to.
@@ -107,7 +96,7 @@ impl Node {
 
     fn signal(&self, signal: Signal) -> Result<()> {
         if let Some(process) = &self.process {
-            kill_process(Pid::from_child(process), signal)?;
+            process.signal(signal)?;
         }
         Ok(())
     }
@@ -158,12 +147,5 @@ impl Node {
 
     pub(crate) fn free_disk(&self) -> Result<()> {
         Ok(fs::remove_file(self.data().join(BALLAST))?)
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        // Nothing can be done about what does not work here.
-        let _ = self.kill();
     }
 }

@@ -1,9 +1,11 @@
 //! Running a program to its end: its input, its output, its exit status, within a time limit.
 
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::process::{Child, Command, Stdio};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
+
+use klamm_peers::launcher::{Process, read_aside};
 
 use crate::check::{Fault, Verdict};
 
@@ -40,7 +42,8 @@ pub(crate) enum End {
 
 /// Runs it with this input. A program that is not done within the limit is killed.
 pub(crate) fn run(command: &mut Command, input: &[u8], limit: Duration) -> io::Result<Output> {
-    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
+    let mut child =
+        Process::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()))?;
     let read = Reading::begin(&mut child);
     let stdin = child.stdin.take();
     let input = input.to_vec();
@@ -59,14 +62,14 @@ pub(crate) fn run_beside(
     mut beside: impl FnMut() -> Verdict,
 ) -> Verdict<Output> {
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut program = Background::new(command)?;
-    let read = Reading::begin(&mut program.child);
+    let mut program = Process::spawn(command)?;
+    let read = Reading::begin(&mut program);
     let deadline = Instant::now() + limit;
-    while program.child.try_wait()?.is_none() && Instant::now() < deadline {
+    while program.try_wait()?.is_none() && Instant::now() < deadline {
         beside()?;
         thread::sleep(LOOK);
     }
-    let end = wait(&mut program.child, deadline.saturating_duration_since(Instant::now()))?;
+    let end = wait(&mut program, deadline.saturating_duration_since(Instant::now()))?;
     Ok(read.output(end))
 }
 
@@ -90,46 +93,7 @@ impl Reading {
 }
 
 /// Waits for a process that runs already; kills it when the limit is over.
-pub(crate) fn wait(child: &mut Child, limit: Duration) -> io::Result<End> {
-    let deadline = Instant::now() + limit;
-    loop {
-        if let Some(status) = child.try_wait()? {
-            return Ok(status.code().map_or(End::Signal, End::Exit));
-        }
-        if Instant::now() >= deadline {
-            child.kill()?;
-            child.wait()?;
-            return Ok(End::TimedOut(limit));
-        }
-        thread::sleep(LOOK);
-    }
-}
-
-fn read_aside(stream: Option<impl Read + Send + 'static>) -> JoinHandle<Vec<u8>> {
-    thread::spawn(move || {
-        let mut bytes = Vec::new();
-        if let Some(mut stream) = stream {
-            // What was read before an error is still worth showing.
-            let _ = stream.read_to_end(&mut bytes);
-        }
-        bytes
-    })
-}
-
-/// A program beside the check, killed when dropped.
-pub(crate) struct Background {
-    pub(crate) child: Child,
-}
-
-impl Background {
-    pub(crate) fn new(command: &mut Command) -> io::Result<Self> {
-        Ok(Self { child: command.spawn()? })
-    }
-}
-
-impl Drop for Background {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
+pub(crate) fn wait(process: &mut Process, limit: Duration) -> io::Result<End> {
+    let status = process.wait_at_most(limit)?;
+    Ok(status.map_or(End::TimedOut(limit), |status| status.code().map_or(End::Signal, End::Exit)))
 }

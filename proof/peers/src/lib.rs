@@ -11,6 +11,7 @@ use std::process::Command;
 pub mod client_load;
 pub mod failover;
 pub mod jars;
+pub mod launcher;
 pub mod python;
 pub mod streams;
 

@@ -2,20 +2,19 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::thread::JoinHandle;
+use std::process::{Command, Output, Stdio};
+
+use klamm_peers::launcher::{Process, Ready, Signal, free_ports_from};
 
 use crate::binary::{Run, command};
 
 /// A running broker, killed when dropped.
 pub(crate) struct Broker {
-    process: Child,
+    process: Process,
     pub(crate) address: String,
-    said_before_ready: String,
-    says: Option<JoinHandle<String>>,
+    ready: Ready,
 }
 
 impl Broker {
@@ -43,21 +42,10 @@ impl Broker {
     }
 
     fn wait_until_ready(mut starting: Command) -> Self {
-        let mut process = starting.stderr(Stdio::piped()).spawn().expect("the binary was built");
-        let mut stderr = BufReader::new(process.stderr.take().expect("it is piped"));
-        let mut said = String::new();
-        while !said.contains(" is ready on ") {
-            let read = stderr.read_line(&mut said).expect("it says text");
-            assert!(read > 0, "it did not become ready: {said}");
-        }
-        let address = said.split("PLAINTEXT://").nth(1).expect("the line names the listener");
-        let address = address.split([',', ' ']).next().expect("there is an address").to_owned();
-        let says = std::thread::spawn(move || {
-            let mut rest = String::new();
-            stderr.read_to_string(&mut rest).expect("it says text");
-            rest
-        });
-        Self { process, address, said_before_ready: said, says: Some(says) }
+        let mut process = Process::spawn(starting.stderr(Stdio::piped())).expect("the binary was built");
+        let ready = process.wait_until_ready().unwrap();
+        let address = ready.word_after("PLAINTEXT://").expect("the line names the listener").to_owned();
+        Self { process, address, ready }
     }
 
     pub(crate) fn klamm(&self, arguments: &[&str], input: &[u8]) -> Run {
@@ -93,14 +81,14 @@ impl Broker {
 
     /// What it said on the way to being ready.
     pub(crate) fn warnings_of_start(&self) -> Vec<&str> {
-        self.said_before_ready.lines().filter(|line| !line.contains(" is ready on ")).collect()
+        self.ready.said.lines().filter(|line| !line.contains(" is ready on ")).collect()
     }
 
     /// Asks it to stop, and returns what it said since it was ready.
     pub(crate) fn stop(mut self) -> String {
-        let asked = Command::new("kill").args(["-TERM", &self.process.id().to_string()]).status();
-        assert!(asked.expect("there is a kill command").success());
-        let said = self.says.take().expect("it stops once").join().expect("the thread does not panic");
+        self.process.signal(Signal::TERM).expect("it runs");
+        let said = self.ready.rest.join().expect("the thread does not panic");
+        let said = String::from_utf8(said).expect("it says text");
         let status = self.process.wait().expect("it ends");
         assert!(status.success(), "{status}: {said}");
         said
@@ -108,31 +96,13 @@ impl Broker {
 
     /// SIGKILL.
     pub(crate) fn kill(mut self) {
-        self.process.kill().expect("it runs");
-        self.process.wait().expect("it ends");
+        self.process.kill_and_wait().expect("it ends");
     }
 }
 
-impl Drop for Broker {
-    fn drop(&mut self) {
-        // It may have ended already.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
-}
-
-/// An address for a broker that is started there again and again. Its port and the next, the controller's,
-/// are below those that the system gives outgoing connections: nobody takes them by chance while the broker
-/// is down.
+/// An address for a broker that is started there again and again. The next port is the controller's.
 pub(crate) fn lasting_address() -> String {
-    static ASKED: AtomicU32 = AtomicU32::new(0);
-    let is_free = |port: u16| std::net::TcpListener::bind(("127.0.0.1", port)).is_ok();
-    let port = (0..5_000).find_map(|_| {
-        let nth = (std::process::id() + ASKED.fetch_add(1, Ordering::Relaxed)) % 5_000;
-        let port = 20_000 + 2 * nth as u16;
-        (is_free(port) && is_free(port + 1)).then_some(port)
-    });
-    format!("127.0.0.1:{}", port.expect("some are free"))
+    format!("127.0.0.1:{}", free_ports_from(&[0, 1]).unwrap())
 }
 
 fn starting(data: &Path, listen: &str) -> Command {

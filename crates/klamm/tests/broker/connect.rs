@@ -1,27 +1,27 @@
 //! The way through docs/connect.md: a worker, and the commands that manage its connectors.
 
 use std::fs;
-use std::io::{BufRead, BufReader};
-use std::process::{Child, Stdio};
+use std::process::Stdio;
 use std::time::{Duration, Instant};
+
+use klamm_peers::launcher::Process;
 
 use crate::binary::{Run, command};
 use crate::broker::Broker;
 
 /// A running worker, killed when dropped.
 struct Worker {
-    process: Child,
+    _process: Process,
     url: String,
 }
 
 impl Worker {
     fn start(broker: &Broker, arguments: &[&str]) -> Self {
         let own = ["-b", &broker.address, "--listen", "127.0.0.1:0", "--set", "offset.storage.partitions=1"];
-        let mut process =
-            command(&[&["connect"], arguments, &own].concat()).stderr(Stdio::piped()).spawn().unwrap();
-        let mut lines = BufReader::new(process.stderr.as_mut().unwrap()).lines().map_while(Result::ok);
-        let ready = lines.find(|line| line.contains(" is ready on ")).expect("it becomes ready");
-        Self { url: ready.split(' ').find(|word| word.starts_with("http")).unwrap().to_owned(), process }
+        let mut start = command(&[&["connect"], arguments, &own].concat());
+        let mut process = Process::spawn(start.stderr(Stdio::piped())).unwrap();
+        let ready = process.wait_until_ready().unwrap();
+        Self { url: format!("http://{}", ready.word_after("http://").unwrap()), _process: process }
     }
 
     fn ask(&self, line: &str) -> Run {
@@ -39,13 +39,6 @@ impl Worker {
             assert!(Instant::now() < deadline, "{line} never printed {text}: {}", self.ask(line).err);
             std::thread::sleep(Duration::from_millis(50));
         }
-    }
-}
-
-impl Drop for Worker {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }
 

@@ -4,10 +4,12 @@ use std::fs::{self, File};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
-use std::process::{Child, Stdio};
+use std::process::Stdio;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::{Duration, Instant};
+
+use klamm_peers::launcher::Process;
 
 use crate::binary::{command, klamm};
 use crate::broker::Broker;
@@ -20,15 +22,16 @@ const SETTINGS: &str = "clusters=A,B\nA->B.enabled=true\nemit.heartbeats.enabled
 
 /// A running node, killed with SIGKILL when dropped.
 struct Node {
-    process: Child,
+    _process: Process,
     address: String,
 }
 
 impl Node {
     fn start(file: &str, log: &Path) -> Self {
         let process =
-            command(&["mirror", "--config", file]).stderr(File::create(log).unwrap()).spawn().unwrap();
-        let mut node = Self { process, address: String::new() };
+            Process::spawn(command(&["mirror", "--config", file]).stderr(File::create(log).unwrap()))
+                .unwrap();
+        let mut node = Self { _process: process, address: String::new() };
         let address = || {
             Some(
                 fs::read_to_string(log)
@@ -53,13 +56,6 @@ impl Node {
         page.contains(
             r#"kafka_connect_mirror_mirrorsourceconnector_record_count{source="A",target="B",topic="A.t","#,
         )
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }
 

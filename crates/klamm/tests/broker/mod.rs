@@ -13,14 +13,16 @@ mod transport;
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Stdio;
 use std::time::{Duration, Instant};
+
+use klamm_peers::launcher::{Process, Signal};
 
 use crate::binary::{Run, command};
 
 /// A running broker, killed when dropped.
 struct Broker {
-    process: Child,
+    process: Process,
     address: String,
 }
 
@@ -34,17 +36,10 @@ impl Broker {
         let arguments = [&["start", "--listen", "127.0.0.1:0"], options].concat();
         let quick =
             ["--set", "offsets.topic.num.partitions=1", "--set", "group.initial.rebalance.delay.ms=0"];
-        let mut process = command(&[&arguments[..], &quick].concat())
-            .stderr(Stdio::piped())
-            .spawn()
-            .expect("the binary was built");
-        let lines = BufReader::new(process.stderr.take().expect("it is piped")).lines();
-        let ready = lines
-            .map_while(Result::ok)
-            .find(|line| line.contains(" is ready on "))
-            .expect("it becomes ready");
-        let address = ready.split("PLAINTEXT://").nth(1).expect("the line names the listener");
-        let address = address.split([',', ' ']).next().expect("there is an address").to_owned();
+        let mut start = command(&[&arguments[..], &quick].concat());
+        let mut process = Process::spawn(start.stderr(Stdio::piped())).expect("the binary was built");
+        let ready = process.wait_until_ready().unwrap();
+        let address = ready.word_after("PLAINTEXT://").expect("the line names the listener").to_owned();
         Self { process, address }
     }
 
@@ -71,17 +66,8 @@ impl Broker {
         out
     }
 
-    fn signal(&self, name: &str) {
-        let sent = Command::new("kill").args([name, &self.process.id().to_string()]).status();
-        assert!(sent.expect("there is a kill command").success());
-    }
-}
-
-impl Drop for Broker {
-    fn drop(&mut self) {
-        // It may have ended already.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
+    fn signal(&self, signal: Signal) {
+        self.process.signal(signal).expect("the broker runs");
     }
 }
 
@@ -341,12 +327,12 @@ fn what_was_acknowledged_survives_sigkill_and_sigterm_ends_within_a_second() {
     let data = tempfile::tempdir().unwrap();
     let broker = Broker::start(data.path());
     broker.klamm_with_input(&["produce", "kept", "--acks", "1"], b"a\nb\n");
-    broker.signal("-KILL");
+    broker.signal(Signal::KILL);
     drop(broker);
     let mut broker = Broker::start(data.path());
     assert_eq!(broker.out(&["consume", "kept", "--from-beginning", "-e"]), "a\nb\n");
     let asked = Instant::now();
-    broker.signal("-TERM");
+    broker.signal(Signal::TERM);
     let status = broker.process.wait().unwrap();
     assert!(status.success(), "{status}");
     assert!(asked.elapsed() < Duration::from_secs(1), "it took {:?}", asked.elapsed());

@@ -5,6 +5,7 @@ use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::Stdio;
 
+use klamm_peers::launcher::Process;
 use klamm_registry::{Client, Config, Error, Schema, SchemaId, SchemaType, Server};
 
 use crate::binary::command;
@@ -14,7 +15,7 @@ use crate::broker::Broker;
 fn with_registry(data: &Path) -> (Broker, String) {
     let mut start = command(&["start", "--listen=127.0.0.1:0", "--data", data.to_str().unwrap()]);
     start.args(["-sklamm.registry.listener=127.0.0.1:0", "-sgroup.initial.rebalance.delay.ms=0"]);
-    let mut process = start.stderr(Stdio::piped()).spawn().unwrap();
+    let mut process = Process::spawn(start.stderr(Stdio::piped())).unwrap();
     let mut lines = BufReader::new(process.stderr.as_mut().unwrap()).lines().map(Result::unwrap);
     let [address, url] = ["PLAINTEXT://", " serves "].map(|before| {
         lines.find_map(|line| Some(line.split_once(before)?.1.split([',', ' ']).next()?.to_owned())).unwrap()

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use klamm_client::{Producer, ProducerConfig, ProducerRecord};
+use klamm_peers::launcher::Signal;
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -361,7 +362,7 @@ fn a_log_start_at_the_first_segment_survives_a_stop() {
     it.produce(0..50);
     until("an empty local log", || it.local_segments() == [50]);
     it.broker.out(&["topic", "delete-records", "t", "--before", "end", "--execute"]);
-    it.broker.signal("-TERM");
+    it.broker.signal(Signal::TERM);
     it.broker.process.wait().unwrap();
     let checkpoint = fs::read_to_string(it.folder().with_file_name("log-start-offset-checkpoint")).unwrap();
     assert!(checkpoint.contains("\nt 0 50\n"), "{checkpoint}");

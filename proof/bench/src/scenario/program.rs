@@ -2,12 +2,12 @@
 
 use std::fs::File;
 use std::path::Path;
-use std::process::{Child, Command};
+use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use klamm_peers::jars::{self, Jars};
-use rustix::process::{Pid, Signal, kill_process};
+use klamm_peers::launcher::{Process, Signal};
 
 use super::Stage;
 use crate::failure::{Failure, Result};
@@ -19,7 +19,7 @@ const JVM_OPTIONS: [&str; 4] = ["-Xms256M", "-Xmx2G", "-XX:+UseG1GC", "-XX:MaxGC
 
 /// A process that is killed when this is dropped.
 pub(super) struct Program {
-    process: Child,
+    process: Process,
     pub(super) began: Instant,
 }
 
@@ -34,22 +34,15 @@ impl Program {
             command.arg(class);
         }
         command.arg(file).stderr(File::create(file.with_extension("log"))?);
-        Ok(Self { began: Instant::now(), process: command.spawn()? })
+        Ok(Self { began: Instant::now(), process: Process::spawn(&mut command)? })
     }
 
     pub(super) fn signal(&self, signal: Signal) -> Result<()> {
-        Ok(kill_process(Pid::from_child(&self.process), signal).map_err(std::io::Error::from)?)
+        Ok(self.process.signal(signal)?)
     }
 
     pub(super) fn id(&self) -> u32 {
         self.process.id()
-    }
-}
-
-impl Drop for Program {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }
 

@@ -3,15 +3,10 @@
 use std::path::Path;
 use std::process::Command;
 
+use klamm_peers::launcher;
+
 use super::{CLUSTER_ID, run_to_end};
 use crate::failure::Result;
-
-/// The broker's command line.
-pub(super) fn command(binary: &Path, settings: &Path) -> Command {
-    let mut command = Command::new(binary);
-    command.arg("start").arg("--config").arg(settings);
-    command
-}
 
 /// Makes an authority and a node's certificate in a folder.
 pub(super) fn make_certificates(binary: &Path, folder: &Path) -> Result<()> {
@@ -20,7 +15,5 @@ pub(super) fn make_certificates(binary: &Path, folder: &Path) -> Result<()> {
 
 /// Makes the folder that the settings name ready for a cluster.
 pub(super) fn format(binary: &Path, settings: &Path) -> Result<()> {
-    let mut command = Command::new(binary);
-    command.args(["format", "--cluster-id", CLUSTER_ID, "--config"]).arg(settings);
-    run_to_end(&mut command, "formatting Klamm's folder")
+    run_to_end(&mut launcher::format_command(binary, CLUSTER_ID, settings), "formatting Klamm's folder")
 }

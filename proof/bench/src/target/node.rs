@@ -1,15 +1,14 @@
 //! A process under test and the folder it lives in.
 
-use std::fs::{self, File};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::fs;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Stdio};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::process::Stdio;
+use std::time::Duration;
 
 use klamm_net::SecuritySettings;
 use klamm_net::tls::TlsConnector;
-use rustix::process::{Pid, Signal, kill_process};
+use klamm_peers::launcher::{Process, Signal, free_port, start_command, tail};
 use tempfile::TempDir;
 
 use super::{Launcher, Target, kafka, klamm, null, sendfile};
@@ -18,17 +17,17 @@ use crate::wire::Endpoint;
 
 const START_TIME_MAX: Duration = Duration::from_secs(300);
 const STOP_TIME_MAX: Duration = Duration::from_secs(300);
-const LOOK: Duration = Duration::from_millis(1);
 
 /// A node: its folder, and its process while it runs. Dropping it ends the process and deletes the folder.
 pub(crate) struct Node {
     target: Target,
+    /// Stands before the folder, so that it ends before its files are deleted.
+    process: Option<Process>,
     folder: TempDir,
     address: SocketAddr,
     tls: Option<Endpoint>,
     /// Added to the command line.
     pub(super) arguments: Vec<String>,
-    process: Option<Child>,
 }
 
 /// Where the nodes of a cluster listen, on free ports.
@@ -41,12 +40,9 @@ struct Place {
 
 impl Places {
     pub(super) fn free(nodes: usize) -> Result<Self> {
-        let any = (Ipv4Addr::LOCALHOST, 0);
-        // All are held until the last is found, so that no two are the same.
-        let held = (0..2 * nodes).map(|_| TcpListener::bind(any)).collect::<std::io::Result<Vec<_>>>()?;
-        let addresses = held.iter().map(TcpListener::local_addr).collect::<std::io::Result<Vec<_>>>()?;
-        let place = |pair: &[SocketAddr]| Place { broker: pair[0], controller: pair[1] };
-        Ok(Self(addresses.chunks_exact(2).map(place).collect()))
+        let address = || free_port().map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
+        let place = |_| Ok(Place { broker: address()?, controller: address()? });
+        (0..nodes).map(place).collect::<Result<_>>().map(Self)
     }
 
     fn voters(&self) -> String {
@@ -109,53 +105,49 @@ impl Node {
 
     /// Waits until the process accepts connections.
     pub(crate) fn wait_until_it_accepts(&mut self) -> Result<()> {
-        let deadline = Instant::now() + START_TIME_MAX;
-        while TcpStream::connect(self.address).is_err() {
-            self.check_alive()?;
-            if Instant::now() > deadline {
-                return Err(Failure::Other(format!("{} did not start; {}", self.target, self.last_words())));
-            }
-            thread::sleep(LOOK);
-        }
-        Ok(())
+        let process = self
+            .process
+            .as_mut()
+            .ok_or_else(|| Failure::Other(format!("{} was not started", self.target)))?;
+        let accepts = process.wait_until_it_accepts(self.address, START_TIME_MAX);
+        accepts.map_err(|error| {
+            Failure::Other(format!("{} did not start: {error}; {}", self.target, tail(&self.log())))
+        })
     }
 
     /// Runs the process without waiting for it.
     pub(crate) fn spawn(&mut self, launcher: &Launcher) -> Result<()> {
         let mut command = match self.target {
-            Target::Klamm => klamm::command(&launcher.klamm, &self.settings()),
+            Target::Klamm => start_command(&launcher.klamm, &self.settings()),
             Target::Kafka => kafka::command(&self.settings())?,
             Target::Null => null::command(self.address, &self.data())?,
             Target::Sendfile => sendfile::command(self.address, &self.records_file())?,
             Target::Librdkafka => return Err(Failure::Other("librdkafka is no broker".to_owned())),
         };
-        let log =
-            File::options().create(true).append(true).open(self.log()).map_err(Failure::doing("a log"))?;
-        let errors = log.try_clone()?;
-        command.args(&self.arguments).stdin(Stdio::null()).stdout(log).stderr(errors);
-        self.process = Some(command.spawn().map_err(Failure::doing(format!("starting {}", self.target)))?);
+        let spawned = Process::spawn_logged(command.args(&self.arguments).stdin(Stdio::null()), &self.log());
+        self.process = Some(spawned.map_err(Failure::doing(format!("starting {}", self.target)))?);
         Ok(())
     }
 
     /// Fails if the process has ended.
     pub(crate) fn check_alive(&mut self) -> Result<()> {
-        let status = self.process.as_mut().map(Child::try_wait).transpose()?.flatten();
+        let status = self.process.as_mut().map(|process| process.try_wait()).transpose()?.flatten();
         match status {
             None => Ok(()),
             Some(status) => {
-                Err(Failure::Other(format!("{} ended: {status}; {}", self.target, self.last_words())))
+                Err(Failure::Other(format!("{} ended: {status}; {}", self.target, tail(&self.log()))))
             }
         }
     }
 
     /// Asks the process to end, and waits until it has.
     pub(crate) fn stop(&mut self) -> Result<()> {
-        self.end(Signal::TERM)
+        self.process.take().map_or(Ok(()), |mut process| Ok(process.stop(STOP_TIME_MAX).map(drop)?))
     }
 
     /// Ends the process as a crash would.
     pub(crate) fn kill(&mut self) -> Result<()> {
-        self.end(Signal::KILL)
+        self.process.take().map_or(Ok(()), |mut process| Ok(process.kill_and_wait()?))
     }
 
     /// Ends the process as a crash would and gives the folder away, for the caller to say when its files are
@@ -177,21 +169,7 @@ impl Node {
     }
 
     fn signal(&self, signal: Signal) -> Result<()> {
-        let pid = self.process.as_ref().map(Pid::from_child);
-        pid.map_or(Ok(()), |pid| Ok(kill_process(pid, signal).map_err(std::io::Error::from)?))
-    }
-
-    fn end(&mut self, signal: Signal) -> Result<()> {
-        let Some(mut process) = self.process.take() else { return Ok(()) };
-        let deadline = Instant::now() + STOP_TIME_MAX;
-        kill_process(Pid::from_child(&process), signal).map_err(std::io::Error::from)?;
-        while process.try_wait()?.is_none() {
-            if Instant::now() > deadline {
-                process.kill()?;
-            }
-            thread::sleep(LOOK);
-        }
-        Ok(())
+        self.process.as_ref().map_or(Ok(()), |process| Ok(process.signal(signal)?))
     }
 
     pub(crate) fn target(&self) -> Target {
@@ -209,7 +187,7 @@ impl Node {
 
     /// The process's number; 0 while it does not run.
     pub(crate) fn pid(&self) -> u32 {
-        self.process.as_ref().map_or(0, Child::id)
+        self.process.as_ref().map_or(0, |process| process.id())
     }
 
     /// The folder of the partitions.
@@ -228,22 +206,6 @@ impl Node {
 
     fn log(&self) -> PathBuf {
         self.folder.path().join("log")
-    }
-
-    fn last_words(&self) -> String {
-        let said = fs::read_to_string(self.log()).unwrap_or_default();
-        let lines: Vec<&str> = said.lines().rev().take(5).collect();
-        lines.into_iter().rev().collect::<Vec<_>>().join("\n")
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        if let Some(process) = &mut self.process {
-            // It may have ended by itself; there is nobody left to tell.
-            let _ = process.kill();
-            let _ = process.wait();
-        }
     }
 }
 

@@ -9,11 +9,12 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use klamm_peers::launcher::Process;
 use klamm_peers::streams;
 
 use crate::check::{Check, Fault, Needs, Verdict, expect, expect_all, rows};
 use crate::nodes::tail;
-use crate::program::{self, Background, End};
+use crate::program::{self, End};
 use crate::stage::Stage;
 
 pub(crate) const CHECKS: &[Check] = &[
@@ -103,7 +104,7 @@ struct WordCount<'w> {
 }
 
 struct Instance {
-    process: Background,
+    process: Process,
     log: PathBuf,
 }
 
@@ -131,7 +132,7 @@ impl<'w> WordCount<'w> {
         let log = state.with_extension("log");
         let file = File::create(&log)?;
         Ok(Instance {
-            process: Background::new(command.stdin(Stdio::piped()).stdout(file.try_clone()?).stderr(file))?,
+            process: Process::spawn(command.stdin(Stdio::piped()).stdout(file.try_clone()?).stderr(file))?,
             log,
         })
     }
@@ -186,8 +187,8 @@ impl Instance {
     }
 
     fn stop(mut self) -> Verdict {
-        drop(self.process.child.stdin.take());
-        let end = program::wait(&mut self.process.child, PATIENCE)?;
+        drop(self.process.stdin.take());
+        let end = program::wait(&mut self.process, PATIENCE)?;
         expect(end == End::Exit(0), "the instance to close", || tail(&self.log))
     }
 }

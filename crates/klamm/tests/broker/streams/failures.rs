@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, mpsc};
 use std::time::Duration;
 
+use klamm_peers::launcher::Signal;
 use klamm_streams::{FailureResponse, LogAndContinue, State, Streams, StreamsError, Topology};
 
 use super::{EXACTLY_ONCE, NO_CACHE, Outcome, Stage, counting, eventually, metric, topology};
@@ -127,7 +128,7 @@ async fn wrong_settings_and_topics_are_named_and_closing_does_not_wait_for_a_fro
             .await?;
     stage.send("in", &[("a", "", 1)]).await?;
     stage.counts(1).await?;
-    stage.broker.signal("-STOP");
+    stage.broker.signal(Signal::STOP);
     assert!(matches!(
         streams.close_within(Duration::from_millis(100)).await,
         Err(StreamsError::CloseTimedOut(_))

@@ -2,9 +2,10 @@
 
 use std::fs::{self, File};
 use std::path::PathBuf;
-use std::process::{Child, Command};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
+use klamm_peers::launcher::Process;
 use tempfile::TempDir;
 
 use crate::binary::{Run, command};
@@ -20,7 +21,7 @@ pub(super) struct Site(TempDir);
 
 /// A node's process, killed when dropped.
 pub(super) struct Node {
-    pub(super) process: Child,
+    pub(super) process: Process,
     log: PathBuf,
 }
 
@@ -71,7 +72,7 @@ impl Site {
     pub(super) fn spawn(&self, mut start: Command, log: &str) -> Node {
         let log = self.path(log);
         start.env("RUST_LOG", "info,klamm_broker::security::authentication=debug");
-        Node { process: start.stderr(File::create(&log).unwrap()).spawn().unwrap(), log }
+        Node { process: Process::spawn(start.stderr(File::create(&log).unwrap())).unwrap(), log }
     }
 
     /// Returns a client of the listener SECURED that trusts the site's authority.
@@ -126,14 +127,6 @@ impl Node {
     pub(super) fn assert_does_not_start(mut self, reason: &str) {
         self.wait_for(reason);
         assert_eq!(self.process.wait().unwrap().code(), Some(1));
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        // It may have ended already.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }
 

@@ -5,16 +5,17 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::process::Stdio;
 
+use klamm_peers::launcher::Process;
+
 use crate::check::{Fault, Verdict};
 use crate::clients::mixed::wait_until;
 use crate::nodes::tail;
-use crate::program::Background;
 use crate::stage::Stage;
 
 /// The process, and the files that take its output.
 pub(super) struct Application {
     name: String,
-    process: Background,
+    process: Process,
     stdout: PathBuf,
     stderr: PathBuf,
 }
@@ -27,7 +28,7 @@ impl Application {
         let mut command = stage.peers.tool_in_own_jvm(class)?;
         command.args(args.split_whitespace()).current_dir(stage.scratch()).stdin(Stdio::piped());
         command.stdout(File::create(&stdout)?).stderr(File::create(&stderr)?);
-        Ok(Self { name: name.to_owned(), process: Background::new(&mut command)?, stdout, stderr })
+        Ok(Self { name: name.to_owned(), process: Process::spawn(&mut command)?, stdout, stderr })
     }
 
     pub(super) fn output(&self) -> Verdict<String> {
@@ -36,7 +37,7 @@ impl Application {
 
     /// Returns whether the program has ended. Any exit status but 0 fails the check.
     pub(super) fn has_ended(&mut self) -> Verdict<bool> {
-        match self.process.child.try_wait()? {
+        match self.process.try_wait()? {
             Some(status) if !status.success() => Err(Fault::failed(
                 format!("{} to run", self.name),
                 format!("{status}: {}", tail(&self.stderr)),
@@ -65,11 +66,11 @@ impl Application {
 
     /// Sends SIGKILL. The output stays readable.
     pub(super) fn kill(&mut self) -> Verdict {
-        Ok(self.process.child.kill()?)
+        Ok(self.process.kill()?)
     }
 
     /// Writes an empty line to the program's standard input.
     pub(super) fn resume(&mut self) -> Verdict {
-        Ok(self.process.child.stdin.as_mut().map_or(Ok(()), |stdin| stdin.write_all(b"\n"))?)
+        Ok(self.process.stdin.as_mut().map_or(Ok(()), |stdin| stdin.write_all(b"\n"))?)
     }
 }

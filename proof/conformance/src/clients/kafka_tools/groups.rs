@@ -4,9 +4,11 @@ use std::process::Stdio;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use klamm_peers::launcher::Process;
+
 use super::{check, console_consumer, create, produce};
 use crate::check::{Check, Fault, Verdict, expect, expect_all, expect_equal, expect_none, rows};
-use crate::program::{Background, End};
+use crate::program::End;
 use crate::stage::{Stage, full_class};
 
 pub(super) const CHECKS: &[Check] = &[
@@ -74,7 +76,7 @@ fn describe_members(stage: &Stage<'_>) -> Verdict {
     create(stage, &topic, 2)?;
     let mut command = stage.peers.tool_in_own_jvm(&full_class("consumer.ConsoleConsumer"))?;
     command.args(["--bootstrap-server", stage.bootstrap, "--topic", &topic, "--group", &group]);
-    let _member = Background::new(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()))?;
+    let _member = Process::spawn(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()))?;
     let state = wait_until_stable(stage, &group)?;
     expect_all(&state, &["range", "Stable", stage.bootstrap])?;
     let came = groups(stage, &format!("--describe --group {group} --members --verbose"))?;

@@ -7,10 +7,12 @@ use std::process::{ChildStdin, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use klamm_peers::launcher::Process;
+
 use super::python;
 use crate::check::{Fault, Verdict};
 use crate::nodes;
-use crate::program::{self, Background, End};
+use crate::program::{self, End};
 use crate::stage::Stage;
 
 /// For the producer to get on with its work, and at the end to be done with it.
@@ -32,7 +34,7 @@ pub(super) struct Numbered<'a> {
 pub(super) struct Producer<'a> {
     stage: &'a Stage<'a>,
     args: [String; 6],
-    process: Background,
+    process: Process,
     until_closed: Option<ChildStdin>,
 }
 
@@ -52,8 +54,8 @@ impl<'a> Producer<'a> {
         )?;
         let said = fs::File::create(Self::said_to(stage, &args))?;
         script.stdin(Stdio::piped()).stdout(said.try_clone()?).stderr(said);
-        let mut process = Background::new(&mut script)?;
-        let until_closed = process.child.stdin.take();
+        let mut process = Process::spawn(&mut script)?;
+        let until_closed = process.stdin.take();
         Ok(Self { stage, args, process, until_closed })
     }
 
@@ -89,7 +91,7 @@ impl<'a> Producer<'a> {
     /// Lets it finish what it began. Waits for its end.
     pub(super) fn stop(&mut self) -> Verdict {
         drop(self.until_closed.take());
-        let end = program::wait(&mut self.process.child, PROGRESS_TIME_MAX)?;
+        let end = program::wait(&mut self.process, PROGRESS_TIME_MAX)?;
         if end != End::Exit(0) {
             return Err(Fault::failed("the producer to end well", format!("{end:?}: {}", self.said())));
         }

@@ -3,9 +3,10 @@
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
+use klamm_peers::launcher::Process;
+
 use super::python;
 use crate::check::{Check, Fault, Needs, Verdict};
-use crate::program::Background;
 use crate::stage::Stage;
 
 pub(crate) const CHECKS: &[Check] = &[
@@ -34,15 +35,14 @@ fn franz_go(stage: &Stage<'_>) -> Verdict {
 }
 
 /// Starts a registry with a topic and a group of its own, and returns its URL.
-fn start(stage: &Stage<'_>) -> Verdict<(Background, String)> {
+fn start(stage: &Stage<'_>) -> Verdict<(Process, String)> {
     let mut command = Command::new(stage.klamm()?);
     command.args(["registry", "--listen", "127.0.0.1:0", "--bootstrap-server", stage.bootstrap]);
     for setting in ["kafkastore.topic", "schema.registry.group.id"] {
         command.arg("--set").arg(format!("{setting}={}", stage.own("schemas")));
     }
-    let mut registry = Background::new(command.stderr(Stdio::piped()))?;
-    let lines =
-        registry.child.stderr.iter_mut().flat_map(|log| BufReader::new(log).lines().map_while(Result::ok));
+    let mut registry = Process::spawn(command.stderr(Stdio::piped()))?;
+    let lines = registry.stderr.iter_mut().flat_map(|log| BufReader::new(log).lines().map_while(Result::ok));
     let mut said = String::new();
     let url =
         lines.inspect(|line| said += line).find_map(|line| Some(line.split_once(" serves ")?.1.to_owned()));

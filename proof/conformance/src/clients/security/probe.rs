@@ -11,8 +11,9 @@ use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Write};
 use std::process::{ChildStdin, ChildStdout, Command, Stdio};
 
+use klamm_peers::launcher::Process;
+
 use crate::check::{Fault, Verdict, expect};
-use crate::program::Background;
 use crate::stage::Stage;
 
 const LOG: &str = "probe.log";
@@ -21,14 +22,14 @@ pub(super) struct Probe<'s> {
     stage: &'s Stage<'s>,
     orders: ChildStdin,
     answers: BufReader<ChildStdout>,
-    _process: Background,
+    _process: Process,
 }
 
 impl<'s> Probe<'s> {
     pub(super) fn start(stage: &'s Stage<'s>, mut command: Command) -> io::Result<Self> {
         command.current_dir(stage.scratch()).stderr(File::create(stage.scratch().join(LOG))?);
-        let mut process = Background::new(command.stdin(Stdio::piped()).stdout(Stdio::piped()))?;
-        let pipes = process.child.stdin.take().zip(process.child.stdout.take());
+        let mut process = Process::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()))?;
+        let pipes = process.stdin.take().zip(process.stdout.take());
         let (orders, answers) = pipes.ok_or(io::ErrorKind::BrokenPipe)?;
         Ok(Self { stage, orders, answers: BufReader::new(answers), _process: process })
     }

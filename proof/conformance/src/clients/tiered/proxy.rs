@@ -9,9 +9,10 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 use std::{fs, thread};
 
+use klamm_peers::launcher::Process;
+
 use crate::check::{Fault, Verdict};
 use crate::nodes::free_ports;
-use crate::program::Background;
 
 pub(super) const USER: &str = "conformance";
 pub(super) const PASSWORD: &str = "conformance-secret";
@@ -36,7 +37,7 @@ pub(super) struct FaultyS3 {
     /// MinIO has a folder here for each object.
     pub(super) bucket: PathBuf,
     pub(super) faults: Arc<Faults>,
-    _minio: Background,
+    _minio: Process,
 }
 
 impl FaultyS3 {
@@ -48,7 +49,7 @@ impl FaultyS3 {
         command.args(["server", "--quiet", "--certs-dir=certs", &format!("--address={minio}"), "data"]);
         command.envs([("MINIO_ROOT_USER", USER), ("MINIO_ROOT_PASSWORD", PASSWORD)]);
         command.envs([("MINIO_UPDATE", "off"), ("MINIO_BROWSER", "off")]);
-        let _minio = Background::new(command.current_dir(folder).stdout(Stdio::null()).stderr(Stdio::null()))
+        let _minio = Process::spawn(command.current_dir(folder).stdout(Stdio::null()).stderr(Stdio::null()))
             .map_err(|error| Fault::Skipped(format!("minio is not installed ({error})")))?;
         let (listener, faults) = (TcpListener::bind("127.0.0.1:0")?, Arc::<Faults>::default());
         let (endpoint, shared) = (format!("http://{}", listener.local_addr()?), faults.clone());
