@@ -2,6 +2,8 @@
 //!
 //! `cargo metadata` says who depends on whom; the rest is read from the sources.
 
+mod builds;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,24 +16,32 @@ const VOCABULARY: &[&str] = &["protocol", "records", "metadata", "config"];
 /// Deterministic: no clock, no randomness, no input or output of their own.
 const MACHINES: &[&str] = &["quorum", "controller", "replica", "coordinator", "security"];
 /// Input and output behind small seams.
-const MECHANISMS: &[&str] = &["log", "net"];
-/// What proves the others; nothing depends on it.
-const PROOF: &[&str] = &["peers", "sim", "chaos", "conformance", "bench", "fuzz"];
+const MECHANISMS: &[&str] = &["log", "net", "http"];
+/// What proves the others; only tests depend on it.
+const PROOF: &[&str] =
+    &["peers", "sim", "chaos", "conformance", "bench", "fuzz", "random", "features", "own-features"];
+/// The proof crates that other proofs and the tests of any crate may use.
+const FOR_TESTS: &[&str] = &["peers", "random", "features", "own-features"];
 
 /// What each program may use besides the vocabulary.
 const PROGRAMS: &[(&str, &[&str])] = &[
     ("examples", &["client", "streams", "registry", "embedded"]),
-    ("login", &["net", "security"]),
+    ("login", &["net", "http", "security"]),
     ("client", &["net", "security", "login"]),
-    ("broker", &["quorum", "controller", "replica", "coordinator", "security", "log", "net", "login"]),
-    ("streams", &["client"]),
-    ("connect", &["client", "net"]),
-    ("connectors", &["connect", "client", "net"]),
-    ("registry", &["client", "net"]),
+    (
+        "broker",
+        &["quorum", "controller", "replica", "coordinator", "security", "log", "net", "http", "login"],
+    ),
+    ("streams", &["client", "http"]),
+    ("operations", &["client"]),
+    ("connect-api", &["client"]),
+    ("connect", &["connect-api", "client", "net", "http"]),
+    ("connectors", &["connect-api", "client", "net", "http"]),
+    ("registry", &["client", "net", "http"]),
     ("embedded", &["broker", "client", "log", "net"]),
-    ("remote", &["log", "net"]),
-    ("console", &["registry", "client", "net"]),
-    ("mirror", &["connect", "client", "net"]),
+    ("remote", &["log", "net", "http"]),
+    ("console", &["operations", "registry", "client", "net", "http"]),
+    ("mirror", &["connect", "connect-api", "client", "net"]),
     (
         "klamm",
         &[
@@ -44,6 +54,9 @@ const PROGRAMS: &[(&str, &[&str])] = &[
             "registry",
             "console",
             "remote",
+            "operations",
+            "login",
+            "http",
             "replica",
             "security",
             "log",
@@ -105,7 +118,7 @@ const LINES_MAX: usize = 1200;
 
 /// A member of the workspace.
 struct Member {
-    /// Name of its folder in `crates`.
+    /// Name of its folder.
     name: String,
     folder: PathBuf,
     /// Names of all it depends on, our own by their folder.
@@ -116,14 +129,17 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
-fn members() -> Vec<Member> {
-    let output = Command::new(env!("CARGO"))
-        .args(["metadata", "--no-deps", "--format-version", "1", "--offline"])
-        .current_dir(root())
-        .output()
-        .unwrap();
+/// Returns what a command of cargo prints.
+fn cargo(arguments: &[&str]) -> String {
+    let output = Command::new(env!("CARGO")).args(arguments).arg("--offline").current_dir(root()).output();
+    let output = output.unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let metadata: Value = serde_json::from_slice(&output.stdout).unwrap();
+    String::from_utf8(output.stdout).unwrap()
+}
+
+fn members() -> Vec<Member> {
+    let metadata: Value =
+        serde_json::from_str(&cargo(&["metadata", "--no-deps", "--format-version", "1"])).unwrap();
     metadata["packages"].as_array().unwrap().iter().map(member).collect()
 }
 
@@ -133,17 +149,18 @@ fn member(package: &Value) -> Member {
     let dependencies = package["dependencies"].as_array().unwrap();
     // Tests of the programs above the client start a broker in their own process. Connect's
     // recordings also ask for MirrorMaker's connectors.
-    let is_test_broker = |it: &Value| {
+    let is_for_tests = |it: &Value| {
         let is_part = ["klamm-broker", "klamm-log", "klamm-mirror"].iter().any(|name| it["name"] == *name);
+        let is_proof = FOR_TESTS.contains(&&*own(text(&it["name"])));
         it["kind"] == "dev"
-            && (it["name"] == "klamm-embedded" || package["name"] == "klamm-connect" && is_part)
+            && (is_proof || it["name"] == "klamm-embedded" || package["name"] == "klamm-connect" && is_part)
     };
     Member {
         name: own(text(&package["name"])),
         folder: Path::new(&text(&package["manifest_path"])).parent().unwrap().to_owned(),
         dependencies: dependencies
             .iter()
-            .filter(|it| !is_test_broker(it))
+            .filter(|it| !is_for_tests(it))
             .map(|it| own(text(&it["name"])))
             .collect(),
     }
@@ -154,13 +171,16 @@ fn allowed(name: &str) -> Option<Vec<&'static str>> {
     if let Some(position) = VOCABULARY.iter().position(|known| *known == name) {
         return Some(VOCABULARY[..position].to_vec());
     }
+    if name == "http" {
+        return Some([VOCABULARY, &["net"]].concat());
+    }
     if MACHINES.contains(&name) || MECHANISMS.contains(&name) {
         return Some(VOCABULARY.to_vec());
     }
     if PROOF.contains(&name) {
         let programs = PROGRAMS.iter().map(|(program, _)| *program);
         return Some(
-            [VOCABULARY, MACHINES, MECHANISMS, &["peers"]].concat().into_iter().chain(programs).collect(),
+            [VOCABULARY, MACHINES, MECHANISMS, FOR_TESTS].concat().into_iter().chain(programs).collect(),
         );
     }
     let (_, below) = PROGRAMS.iter().find(|(program, _)| *program == name)?;
@@ -170,6 +190,7 @@ fn allowed(name: &str) -> Option<Vec<&'static str>> {
 /// All Rust files of a member, with their text, by their path in the repository.
 fn sources(member: &Member) -> BTreeMap<String, String> {
     let mut sources = BTreeMap::new();
+    let home = if PROOF.contains(&&*member.name) { "proof" } else { "crates" };
     let mut folders = vec![member.folder.clone()];
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(folder).unwrap() {
@@ -179,7 +200,7 @@ fn sources(member: &Member) -> BTreeMap<String, String> {
             } else if path.extension().is_some_and(|extension| extension == "rs") {
                 let within = path.strip_prefix(&member.folder).unwrap().to_string_lossy().into_owned();
                 sources
-                    .insert(format!("crates/{}/{within}", member.name), fs::read_to_string(&path).unwrap());
+                    .insert(format!("{home}/{}/{within}", member.name), fs::read_to_string(&path).unwrap());
             }
         }
     }
@@ -318,6 +339,23 @@ fn only_net_opens_sockets_securely_and_nothing_uses_proof() {
 }
 
 #[test]
+fn only_http_serves_http() {
+    let mut broken = Vec::new();
+    for member in members().iter().filter(|member| member.name != "http") {
+        for (path, text) in sources(member).iter().filter(|(path, _)| path.contains("/src/")) {
+            let serves = |line: &str| line.contains("axum::serve") || line.contains("serve_connection");
+            broken.extend(
+                code(text).filter(|(_, line)| serves(line)).map(|(number, _)| format!("{path}:{number}")),
+            );
+        }
+    }
+    assert_none(
+        broken,
+        "the server of klamm-http has the caps, time limits and guards that every face needs",
+    );
+}
+
+#[test]
 fn unsafe_code_is_where_it_is_listed() {
     let mut broken = Vec::new();
     for member in &members() {
@@ -328,7 +366,7 @@ fn unsafe_code_is_where_it_is_listed() {
         for (path, text) in &sources(member) {
             let starts = ["unsafe {", "unsafe fn", "unsafe impl", "unsafe extern", "allow(unsafe_code)"];
             let holds = code(text).any(|(_, line)| starts.iter().any(|start| line.contains(start)));
-            if holds && !UNSAFE_FILES.contains(&path.as_str()) && !path.ends_with("tests/workspace.rs") {
+            if holds && !UNSAFE_FILES.contains(&path.as_str()) && !path.contains("tests/workspace/") {
                 broken.push(format!("{path} holds unsafe code"));
             }
         }

@@ -1,0 +1,55 @@
+//! What keeps the edit and test loop short, and every test in it.
+
+use std::collections::BTreeSet;
+use std::fs;
+
+use super::{assert_none, cargo, members};
+
+/// Returns each package of a test build with its features.
+fn packages_with_features(selection: &str) -> BTreeSet<String> {
+    let tree = cargo(&["tree", selection, "--prefix=none", "--edges=normal,build,dev", "--format={p} {f}"]);
+    tree.lines().map(|line| line.trim_end_matches("(*)").trim().to_owned()).collect()
+}
+
+#[test]
+fn the_tests_of_one_crate_compile_nothing_again() {
+    let all = packages_with_features("--workspace");
+    let mut broken = BTreeSet::new();
+    for member in members().iter().filter(|member| !member.name.ends_with("features")) {
+        let prefix = if member.name == "klamm" { "" } else { "klamm-" };
+        let own = packages_with_features(&format!("--package={prefix}{}", member.name));
+        broken.extend(own.difference(&all).map(|line| format!("{line} in the tests of {}", member.name)));
+    }
+    let rule = "each package has the features that `cargo tree --workspace -f '{p} {f}'` shows: name them in \
+        proof/features, or in proof/own-features for a crate of Klamm's";
+    assert_none(broken.into_iter().collect(), rule);
+}
+
+#[test]
+fn a_crate_has_one_test_executable_and_no_test_stands_outside_of_it() {
+    let mut broken = Vec::new();
+    for member in members() {
+        let tests = member.folder.join("tests");
+        let entries = fs::read_dir(&tests).into_iter().flatten().map(|entry| entry.unwrap().path());
+        let suites = entries.filter(|path| {
+            path.extension().is_some_and(|it| it == "rs")
+                || ["main.rs", "mod.rs"].iter().any(|it| path.join(it).exists())
+        });
+        let names: Vec<_> =
+            suites.map(|path| path.file_stem().unwrap().to_str().unwrap().to_owned()).collect();
+        let Ok(main) = fs::read_to_string(tests.join("main.rs")) else {
+            broken.extend(
+                (names.len() > 1).then(|| format!("{} needs a tests/main.rs for {names:?}", member.name)),
+            );
+            continue;
+        };
+        let manifest = fs::read_to_string(member.folder.join("Cargo.toml")).unwrap();
+        let is_run = |name: &String| {
+            main.contains(&format!("mod {name};"))
+                || manifest.contains(&format!("[[test]]\nname = \"{name}\""))
+        };
+        broken
+            .extend(names.iter().filter(|name| !is_run(name)).map(|name| format!("{}: {name}", member.name)));
+    }
+    assert_none(broken, "the tests of a crate are modules of its tests/main.rs");
+}
