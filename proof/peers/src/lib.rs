@@ -23,22 +23,27 @@ pub fn folder() -> PathBuf {
 
 /// Builds `klamm` in the profile of the running program, and returns its path.
 pub fn build_klamm() -> Result<PathBuf, String> {
-    build(&["-p", "klamm", "--bin", "klamm"]).map(|folder| folder.join("klamm"))
+    build("klamm", &["--bin", "klamm"]).map(|folder| folder.join("klamm"))
 }
 
 /// Builds an example of a package in the profile of the running program, and returns its path.
 pub fn build_example(package: &str, example: &str) -> Result<PathBuf, String> {
-    build(&["-p", package, "--example", example]).map(|folder| folder.join("examples").join(example))
+    build(package, &["--example", example]).map(|folder| folder.join("examples").join(example))
 }
 
 /// Returns the folder that cargo has built into.
-fn build(target: &[&str]) -> Result<PathBuf, String> {
+fn build(package: &str, target: &[&str]) -> Result<PathBuf, String> {
     let mut folder =
         env::current_exe().map_err(|error| format!("cannot find this program's path: {error}"))?;
     folder.pop();
     let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo.args(["build", "--quiet"]).args(target).current_dir(env!("CARGO_MANIFEST_DIR"));
-    cargo.args(folder.ends_with("release").then_some("--release"));
+    match folder.ends_with("release") {
+        // A binary that is measured has the features that users get.
+        true => cargo.args(["--release", "-p", package]),
+        // The whole workspace has the features of the tests, so nothing is compiled twice.
+        false => cargo.arg("--workspace"),
+    };
     match cargo.status().map_err(|error| format!("cannot run cargo: {error}"))?.success() {
         true => Ok(folder),
         false => Err(format!("cargo build {} failed", target.join(" "))),
