@@ -1,0 +1,69 @@
+//! The public items of a crate, one line for each, in a form that moving a private module does not change.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use crate::Result;
+
+/// Marker traits that programs on stable Rust cannot name.
+const UNSTABLE_MARKERS: [&str; 3] = [" Freeze for ", " UnsafeUnpin for ", " StructuralPartialEq for "];
+
+/// Returns the lines for a file of rustdoc's JSON.
+pub(crate) fn list(json: &Path) -> Result<BTreeSet<String>> {
+    let api = public_api::Builder::from_rustdoc_json(json).omit_blanket_impls(true).build();
+    let api = api.map_err(|error| format!("{}: {error}; see proof/api/Cargo.toml", json.display()))?;
+    let lines = api.items().map(|item| shorten(&item.to_string()));
+    // A trait that a type lacks is no promise.
+    let is_promise = |line: &String| {
+        !(line.starts_with("impl") && line.contains(" !"))
+            && !UNSTABLE_MARKERS.iter().any(|it| line.contains(it))
+    };
+    Ok(lines.filter(is_promise).collect())
+}
+
+/// Returns whether `library`, whose own lines are `own`, re-exports the item that a line is about.
+pub(crate) fn is_reached(line: &str, library: &str, own: &BTreeSet<String>) -> bool {
+    let Some((_, path)) = line.split_once(&format!("{library}::")) else { return true };
+    let first = path.split(|c| !is_in_name(c)).next().unwrap_or_default();
+    own.contains(&format!("pub use {library}::{first}"))
+}
+
+/// Keeps the path of the item itself, and only the last name of every other path.
+fn shorten(line: &str) -> String {
+    let mut keeps_path = !line.starts_with("impl");
+    let mut short = String::new();
+    for piece in line.split_inclusive(|c| !is_in_name(c) && c != ':') {
+        if keeps_path && piece.starts_with("klamm_") {
+            keeps_path = false;
+            short.push_str(piece);
+        } else {
+            // `Self::Item` and `T::Item` say more than `Item`, and stay.
+            let is_module = piece.starts_with(|c: char| c.is_ascii_lowercase());
+            short.push_str(piece.rsplit_once("::").filter(|_| is_module).map_or(piece, |(_, name)| name));
+        }
+    }
+    short
+}
+
+fn is_in_name(c: char) -> bool {
+    c.is_alphanumeric() || c == '_'
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_path_of_the_item_is_kept() {
+        let line = "pub fn klamm_x::a::T::f(&self, klamm_x::inner::U<core::time::Duration>) -> Self::Item";
+        assert_eq!(shorten(line), "pub fn klamm_x::a::T::f(&self, U<Duration>) -> Self::Item");
+        assert_eq!(shorten("impl core::marker::Send for klamm_x::inner::U"), "impl Send for U");
+    }
+
+    #[test]
+    fn an_item_counts_only_if_it_is_exported_again() {
+        let own = BTreeSet::from(["pub use klamm_x::T".to_owned()]);
+        assert!(is_reached("pub fn klamm_x::T::f()", "klamm_x", &own));
+        assert!(!is_reached("pub fn klamm_x::Tail::f()", "klamm_x", &own));
+    }
+}
