@@ -72,6 +72,7 @@ mod cluster;
 mod config;
 mod connection;
 mod consumer;
+mod erased;
 mod error;
 mod in_flight;
 mod producer;

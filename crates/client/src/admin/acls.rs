@@ -13,6 +13,7 @@ use super::{
     Acl, AclOperation, AclResourceType, Admin, AdminError, Outcomes, PatternType, Permission, Principal,
     Refusal, first_error,
 };
+use crate::erased::erased;
 
 /// The code of a filter's field that takes every value.
 const ANY: i8 = 1;
@@ -84,75 +85,79 @@ impl AclFilter {
     }
 }
 
-impl Admin {
-    /// Creates ACLs. One that exists already counts as created.
-    pub async fn create_acls(&self, acls: &[Acl]) -> Result<Outcomes<Acl, ()>, AdminError> {
-        let request = CreateAclsRequest { creations: acls.iter().map(creation).collect() };
-        let call = self
-            .cluster
-            .call_controller(&request, |it| first_error(it.results.iter().map(|it| it.error_code)));
-        let results =
-            call.await?.results.into_iter().map(|it| Refusal::check(it.error_code, it.error_message));
-        Ok(acls.iter().cloned().zip(results).collect())
-    }
+erased!(
+    /// ACLs.
+    impl Admin {
+        /// Creates ACLs. One that exists already counts as created.
+        pub async fn create_acls(&self, acls: &[Acl]) -> Result<Outcomes<Acl, ()>, AdminError> {
+            let request = CreateAclsRequest { creations: acls.iter().map(creation).collect() };
+            let call = self
+                .cluster
+                .call_controller(&request, |it| first_error(it.results.iter().map(|it| it.error_code)));
+            let results =
+                call.await?.results.into_iter().map(|it| Refusal::check(it.error_code, it.error_message));
+            Ok(acls.iter().cloned().zip(results).collect())
+        }
 
-    /// Returns the ACLs that a filter selects.
-    pub async fn describe_acls(&self, filter: &AclFilter) -> Result<Vec<Acl>, AdminError> {
-        let filter = filter.to_wire();
-        let request = DescribeAclsRequest {
-            resource_type_filter: filter.resource_type_filter,
-            resource_name_filter: filter.resource_name_filter,
-            pattern_type_filter: filter.pattern_type_filter,
-            principal_filter: filter.principal_filter,
-            host_filter: filter.host_filter,
-            operation: filter.operation,
-            permission_type: filter.permission_type,
-        };
-        let response = self.cluster.call_broker_or_controller(&request, |it| it.error_code).await?;
-        AdminError::check(SUBJECT, response.error_code, response.error_message.as_deref())?;
-        let records = response.resources.into_iter().flat_map(|resource| {
-            resource.acls.into_iter().map(move |acl| AccessControlEntryRecord {
-                resource_type: resource.resource_type,
-                resource_name: resource.resource_name.clone(),
-                pattern_type: resource.pattern_type,
-                principal: acl.principal,
-                host: acl.host,
-                operation: acl.operation,
-                permission_type: acl.permission_type,
-                ..Default::default()
-            })
-        });
-        records
-            .map(|record| known(&record).map_err(|refusal| AdminError::refused(SUBJECT, refusal)))
-            .collect()
-    }
+        /// Returns the ACLs that a filter selects.
+        pub async fn describe_acls(&self, filter: &AclFilter) -> Result<Vec<Acl>, AdminError> {
+            let filter = filter.to_wire();
+            let request = DescribeAclsRequest {
+                resource_type_filter: filter.resource_type_filter,
+                resource_name_filter: filter.resource_name_filter,
+                pattern_type_filter: filter.pattern_type_filter,
+                principal_filter: filter.principal_filter,
+                host_filter: filter.host_filter,
+                operation: filter.operation,
+                permission_type: filter.permission_type,
+            };
+            let response = self.cluster.call_broker_or_controller(&request, |it| it.error_code).await?;
+            AdminError::check(SUBJECT, response.error_code, response.error_message.as_deref())?;
+            let records = response.resources.into_iter().flat_map(|resource| {
+                resource.acls.into_iter().map(move |acl| AccessControlEntryRecord {
+                    resource_type: resource.resource_type,
+                    resource_name: resource.resource_name.clone(),
+                    pattern_type: resource.pattern_type,
+                    principal: acl.principal,
+                    host: acl.host,
+                    operation: acl.operation,
+                    permission_type: acl.permission_type,
+                    ..Default::default()
+                })
+            });
+            records
+                .map(|record| known(&record).map_err(|refusal| AdminError::refused(SUBJECT, refusal)))
+                .collect()
+        }
 
-    /// Returns the operations on the cluster that this client is allowed; none without DESCRIBE.
-    pub async fn authorized_cluster_operations(&self) -> Result<Vec<AclOperation>, AdminError> {
-        let request =
-            DescribeClusterRequest { include_cluster_authorized_operations: true, ..Default::default() };
-        let response = self.cluster.call_any(&request).await?;
-        AdminError::check("the cluster", response.error_code, response.error_message.as_deref())?;
-        let is_allowed = |it: &AclOperation| response.cluster_authorized_operations & (1 << it.code()) != 0;
-        Ok(AclOperation::ALL.iter().copied().filter(is_allowed).collect())
-    }
+        /// Returns the operations on the cluster that this client is allowed; none without DESCRIBE.
+        pub async fn authorized_cluster_operations(&self) -> Result<Vec<AclOperation>, AdminError> {
+            let request =
+                DescribeClusterRequest { include_cluster_authorized_operations: true, ..Default::default() };
+            let response = self.cluster.call_any(&request).await?;
+            AdminError::check("the cluster", response.error_code, response.error_message.as_deref())?;
+            let is_allowed =
+                |it: &AclOperation| response.cluster_authorized_operations & (1 << it.code()) != 0;
+            Ok(AclOperation::ALL.iter().copied().filter(is_allowed).collect())
+        }
 
-    /// Deletes the ACLs that each filter selects, and returns them.
-    pub async fn delete_acls(
-        &self,
-        filters: &[AclFilter],
-    ) -> Result<Outcomes<AclFilter, Vec<Acl>>, AdminError> {
-        let request = DeleteAclsRequest { filters: filters.iter().map(AclFilter::to_wire).collect() };
-        let call = self
-            .cluster
-            .call_controller(&request, |it| first_error(it.filter_results.iter().map(|it| it.error_code)));
-        let results = call.await?.filter_results.into_iter().map(|result| {
-            Refusal::check(result.error_code, result.error_message)?;
-            result.matching_acls.into_iter().map(deleted).collect()
-        });
-        Ok(filters.iter().cloned().zip(results).collect())
+        /// Deletes the ACLs that each filter selects, and returns them.
+        pub async fn delete_acls(
+            &self,
+            filters: &[AclFilter],
+        ) -> Result<Outcomes<AclFilter, Vec<Acl>>, AdminError> {
+            let request = DeleteAclsRequest { filters: filters.iter().map(AclFilter::to_wire).collect() };
+            let call = self.cluster.call_controller(&request, |it| {
+                first_error(it.filter_results.iter().map(|it| it.error_code))
+            });
+            let results = call.await?.filter_results.into_iter().map(|result| {
+                Refusal::check(result.error_code, result.error_message)?;
+                result.matching_acls.into_iter().map(deleted).collect()
+            });
+            Ok(filters.iter().cloned().zip(results).collect())
+        }
     }
-}
+);
 
 fn creation(acl: &Acl) -> AclCreation<'static> {
     AclCreation {

@@ -14,6 +14,7 @@ use klamm_protocol::messages::{
 
 use super::{Admin, AdminError, Outcomes, Refusal, owned};
 use crate::cluster::{Broker, CONTROLLER_ENDPOINTS};
+use crate::erased::erased;
 use crate::topic_partition::by_topic;
 use crate::{RequestError, TopicPartition};
 
@@ -88,157 +89,163 @@ pub struct ProducerState {
     pub current_transaction_start_offset: Option<i64>,
 }
 
-impl Admin {
-    /// The brokers of the cluster; fenced ones too if asked for and the broker knows how. The controllers,
-    /// where controllers are asked.
-    pub async fn describe_cluster(&self, include_fenced: bool) -> Result<ClusterDescription, AdminError> {
-        let asks_controllers = self.cluster.config().asks_controllers();
-        let request = |include_fenced_brokers| DescribeClusterRequest {
-            endpoint_type: if asks_controllers { CONTROLLER_ENDPOINTS } else { BROKER_ENDPOINTS },
-            include_fenced_brokers: include_fenced_brokers && !asks_controllers,
-            ..DescribeClusterRequest::default()
-        };
-        let mut response = self.cluster.call_any(&request(include_fenced)).await;
-        if include_fenced && matches!(response, Err(RequestError::Encode { .. })) {
-            response = self.cluster.call_any(&request(false)).await;
-        }
-        let response = response?;
-        Refusal::check(response.error_code, response.error_message)
-            .map_err(|refusal| AdminError::refused("the cluster", refusal))?;
-        let brokers = response.brokers.into_iter().map(|b| ClusterNode {
-            broker: Broker {
-                id: b.broker_id,
-                host: b.host.into_owned(),
-                port: u16::try_from(b.port).unwrap_or_default(),
-                rack: owned(b.rack),
-            },
-            is_fenced: b.is_fenced,
-        });
-        Ok(ClusterDescription {
-            cluster_id: response.cluster_id.into_owned(),
-            controller: (response.controller_id >= 0).then_some(response.controller_id),
-            brokers: brokers.collect(),
-        })
-    }
-
-    /// The feature levels that a broker supports and that the cluster has settled on.
-    pub async fn describe_features(&self) -> Result<Features, AdminError> {
-        let connection = self
-            .cluster
-            .retrying(self.cluster.api_deadline(), RequestError::is_retriable, || async {
-                Ok(self.cluster.any_broker().await?)
-            })
-            .await?;
-        // The negotiated picture may be old on a connection that has been open for long.
-        let fresh = connection.features().await?;
-        Ok(Features {
-            supported: fresh.supported,
-            finalized: fresh.finalized,
-            finalized_epoch: fresh.finalized_epoch,
-        })
-    }
-
-    /// Changes feature levels; level 0 takes a feature out of use.
-    pub async fn update_features(
-        &self,
-        levels: &BTreeMap<String, (i16, FeatureUpgrade)>,
-        validate_only: bool,
-    ) -> Result<Outcomes<String, ()>, AdminError> {
-        let update = |(feature, (level, upgrade)): (&String, &(i16, FeatureUpgrade))| FeatureUpdateKey {
-            feature: feature.clone().into(),
-            max_version_level: *level,
-            upgrade_type: match upgrade {
-                FeatureUpgrade::Upgrade => 1,
-                FeatureUpgrade::SafeDowngrade => 2,
-                FeatureUpgrade::UnsafeDowngrade => 3,
-            },
-            ..FeatureUpdateKey::default()
-        };
-        let request = UpdateFeaturesRequest {
-            timeout_ms: self.operation_timeout_ms(),
-            feature_updates: levels.iter().map(update).collect(),
-            validate_only,
-        };
-        let response = self.cluster.call_controller(&request, |response| response.error_code).await?;
-        Refusal::check(response.error_code, response.error_message)
-            .map_err(|refusal| AdminError::refused("feature levels", refusal))?;
-        let results = response.results.into_iter();
-        let mut outcomes: Outcomes<String, ()> = results
-            .map(|r| (r.feature.into_owned(), Refusal::check(r.error_code, r.error_message)))
-            .collect();
-        // Since version 2 what is not refused as a whole is done.
-        let silent: Vec<String> =
-            levels.keys().filter(|name| outcomes.iter().all(|(known, _)| known != *name)).cloned().collect();
-        outcomes.extend(silent.into_iter().map(|name| (name, Ok(()))));
-        Ok(outcomes)
-    }
-
-    /// Elects leaders of these partitions, or of all that need one. Partitions that have the right leader
-    /// already answer ELECTION_NOT_NEEDED.
-    pub async fn elect_leaders(
-        &self,
-        election: ElectionType,
-        partitions: Option<&[TopicPartition]>,
-    ) -> Result<Outcomes<TopicPartition, ()>, AdminError> {
-        let topics = partitions.map(|partitions| {
-            let topics = by_topic(partitions.iter().map(|p| (p, ()))).into_iter();
-            let topic = |(topic, partitions): (std::sync::Arc<str>, Vec<(i32, ())>)| TopicPartitions {
-                topic: topic.to_string().into(),
-                partitions: partitions.into_iter().map(|(index, ())| index).collect(),
+erased!(
+    /// The cluster, its features and its leaders.
+    impl Admin {
+        /// The brokers of the cluster; fenced ones too if asked for and the broker knows how. The
+        /// controllers, where controllers are asked.
+        pub async fn describe_cluster(&self, include_fenced: bool) -> Result<ClusterDescription, AdminError> {
+            let asks_controllers = self.cluster.config().asks_controllers();
+            let request = |include_fenced_brokers| DescribeClusterRequest {
+                endpoint_type: if asks_controllers { CONTROLLER_ENDPOINTS } else { BROKER_ENDPOINTS },
+                include_fenced_brokers: include_fenced_brokers && !asks_controllers,
+                ..DescribeClusterRequest::default()
             };
-            topics.map(topic).collect()
-        });
-        let request = ElectLeadersRequest {
-            election_type: i8::from(election == ElectionType::Unclean),
-            topic_partitions: topics,
-            timeout_ms: self.operation_timeout_ms(),
-        };
-        let response = self.cluster.call_controller(&request, |response| response.error_code).await?;
-        Refusal::check(response.error_code, None::<&str>)
-            .map_err(|refusal| AdminError::refused("the election", refusal))?;
-        let results = response.replica_election_results.into_iter().flat_map(|topic| {
-            topic.partition_result.into_iter().map(move |p| {
-                let partition = TopicPartition::new(&topic.topic, p.partition_id);
-                (partition, Refusal::check(p.error_code, p.error_message))
+            let mut response = self.cluster.call_any(&request(include_fenced)).await;
+            if include_fenced && matches!(response, Err(RequestError::Encode { .. })) {
+                response = self.cluster.call_any(&request(false)).await;
+            }
+            let response = response?;
+            Refusal::check(response.error_code, response.error_message)
+                .map_err(|refusal| AdminError::refused("the cluster", refusal))?;
+            let brokers = response.brokers.into_iter().map(|b| ClusterNode {
+                broker: Broker {
+                    id: b.broker_id,
+                    host: b.host.into_owned(),
+                    port: u16::try_from(b.port).unwrap_or_default(),
+                    rack: owned(b.rack),
+                },
+                is_fenced: b.is_fenced,
+            });
+            Ok(ClusterDescription {
+                cluster_id: response.cluster_id.into_owned(),
+                controller: (response.controller_id >= 0).then_some(response.controller_id),
+                brokers: brokers.collect(),
             })
-        });
-        Ok(results.collect())
-    }
+        }
 
-    /// Forgets a broker that is down for good. Its replicas stay assigned to it: move them away before.
-    pub async fn unregister_broker(&self, broker: i32) -> Result<(), AdminError> {
-        let request = UnregisterBrokerRequest { broker_id: broker };
-        let response = self.cluster.call_broker_or_controller(&request, |r| r.error_code).await?;
-        Refusal::check(response.error_code, response.error_message)
-            .map_err(|refusal| AdminError::refused(format!("broker {broker}"), refusal))
-    }
+        /// The feature levels that a broker supports and that the cluster has settled on.
+        pub async fn describe_features(&self) -> Result<Features, AdminError> {
+            let connection = self
+                .cluster
+                .retrying(self.cluster.api_deadline(), RequestError::is_retriable, || async {
+                    Ok(self.cluster.any_broker().await?)
+                })
+                .await?;
+            // The negotiated picture may be old on a connection that has been open for long.
+            let fresh = connection.features().await?;
+            Ok(Features {
+                supported: fresh.supported,
+                finalized: fresh.finalized,
+                finalized_epoch: fresh.finalized_epoch,
+            })
+        }
 
-    /// The producers that have written to these partitions not long ago.
-    pub async fn describe_producers(
-        &self,
-        partitions: &[TopicPartition],
-    ) -> Result<Outcomes<TopicPartition, Vec<ProducerState>>, AdminError> {
-        self.ask_leaders(partitions.to_vec(), |cluster, leader, partitions| async move {
-            let topics =
-                by_topic(partitions.iter().map(|p| (p, ()))).into_iter().map(|(name, partitions)| {
-                    let partition_indexes = partitions.into_iter().map(|(index, ())| index).collect();
-                    TopicRequest { name: name.to_string().into(), partition_indexes }
-                });
-            let request = DescribeProducersRequest { topics: topics.collect() };
-            let connection = cluster.broker(leader).await.map_err(RequestError::from)?;
-            let response = connection.call(&request).await?;
-            let results = response.topics.into_iter().flat_map(|topic| {
-                topic.partitions.into_iter().map(move |p| {
-                    let partition = TopicPartition::new(&topic.name, p.partition_index);
-                    let producers = p.active_producers.iter().map(producer).collect();
-                    (partition, Refusal::check(p.error_code, p.error_message).map(|()| producers))
+        /// Changes feature levels; level 0 takes a feature out of use.
+        pub async fn update_features(
+            &self,
+            levels: &BTreeMap<String, (i16, FeatureUpgrade)>,
+            validate_only: bool,
+        ) -> Result<Outcomes<String, ()>, AdminError> {
+            let update = |(feature, (level, upgrade)): (&String, &(i16, FeatureUpgrade))| FeatureUpdateKey {
+                feature: feature.clone().into(),
+                max_version_level: *level,
+                upgrade_type: match upgrade {
+                    FeatureUpgrade::Upgrade => 1,
+                    FeatureUpgrade::SafeDowngrade => 2,
+                    FeatureUpgrade::UnsafeDowngrade => 3,
+                },
+                ..FeatureUpdateKey::default()
+            };
+            let request = UpdateFeaturesRequest {
+                timeout_ms: self.operation_timeout_ms(),
+                feature_updates: levels.iter().map(update).collect(),
+                validate_only,
+            };
+            let response = self.cluster.call_controller(&request, |response| response.error_code).await?;
+            Refusal::check(response.error_code, response.error_message)
+                .map_err(|refusal| AdminError::refused("feature levels", refusal))?;
+            let results = response.results.into_iter();
+            let mut outcomes: Outcomes<String, ()> = results
+                .map(|r| (r.feature.into_owned(), Refusal::check(r.error_code, r.error_message)))
+                .collect();
+            // Since version 2 what is not refused as a whole is done.
+            let silent: Vec<String> = levels
+                .keys()
+                .filter(|name| outcomes.iter().all(|(known, _)| known != *name))
+                .cloned()
+                .collect();
+            outcomes.extend(silent.into_iter().map(|name| (name, Ok(()))));
+            Ok(outcomes)
+        }
+
+        /// Elects leaders of these partitions, or of all that need one. Partitions that have the right leader
+        /// already answer ELECTION_NOT_NEEDED.
+        pub async fn elect_leaders(
+            &self,
+            election: ElectionType,
+            partitions: Option<&[TopicPartition]>,
+        ) -> Result<Outcomes<TopicPartition, ()>, AdminError> {
+            let topics = partitions.map(|partitions| {
+                let topics = by_topic(partitions.iter().map(|p| (p, ()))).into_iter();
+                let topic = |(topic, partitions): (std::sync::Arc<str>, Vec<(i32, ())>)| TopicPartitions {
+                    topic: topic.to_string().into(),
+                    partitions: partitions.into_iter().map(|(index, ())| index).collect(),
+                };
+                topics.map(topic).collect()
+            });
+            let request = ElectLeadersRequest {
+                election_type: i8::from(election == ElectionType::Unclean),
+                topic_partitions: topics,
+                timeout_ms: self.operation_timeout_ms(),
+            };
+            let response = self.cluster.call_controller(&request, |response| response.error_code).await?;
+            Refusal::check(response.error_code, None::<&str>)
+                .map_err(|refusal| AdminError::refused("the election", refusal))?;
+            let results = response.replica_election_results.into_iter().flat_map(|topic| {
+                topic.partition_result.into_iter().map(move |p| {
+                    let partition = TopicPartition::new(&topic.topic, p.partition_id);
+                    (partition, Refusal::check(p.error_code, p.error_message))
                 })
             });
             Ok(results.collect())
-        })
-        .await
+        }
+
+        /// Forgets a broker that is down for good. Its replicas stay assigned to it: move them away before.
+        pub async fn unregister_broker(&self, broker: i32) -> Result<(), AdminError> {
+            let request = UnregisterBrokerRequest { broker_id: broker };
+            let response = self.cluster.call_broker_or_controller(&request, |r| r.error_code).await?;
+            Refusal::check(response.error_code, response.error_message)
+                .map_err(|refusal| AdminError::refused(format!("broker {broker}"), refusal))
+        }
+
+        /// The producers that have written to these partitions not long ago.
+        pub async fn describe_producers(
+            &self,
+            partitions: &[TopicPartition],
+        ) -> Result<Outcomes<TopicPartition, Vec<ProducerState>>, AdminError> {
+            self.ask_leaders(partitions.to_vec(), |cluster, leader, partitions| async move {
+                let topics =
+                    by_topic(partitions.iter().map(|p| (p, ()))).into_iter().map(|(name, partitions)| {
+                        let partition_indexes = partitions.into_iter().map(|(index, ())| index).collect();
+                        TopicRequest { name: name.to_string().into(), partition_indexes }
+                    });
+                let request = DescribeProducersRequest { topics: topics.collect() };
+                let connection = cluster.broker(leader).await.map_err(RequestError::from)?;
+                let response = connection.call(&request).await?;
+                let results = response.topics.into_iter().flat_map(|topic| {
+                    topic.partitions.into_iter().map(move |p| {
+                        let partition = TopicPartition::new(&topic.name, p.partition_index);
+                        let producers = p.active_producers.iter().map(producer).collect();
+                        (partition, Refusal::check(p.error_code, p.error_message).map(|()| producers))
+                    })
+                });
+                Ok(results.collect())
+            })
+            .await
+        }
     }
-}
+);
 
 fn producer(state: &describe_producers_response::ProducerState) -> ProducerState {
     ProducerState {

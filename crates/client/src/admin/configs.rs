@@ -8,6 +8,7 @@ use klamm_protocol::messages::incremental_alter_configs_request::{AlterConfigsRe
 use klamm_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 
 use super::{Admin, AdminError, Outcomes, Refusal, owned};
+use crate::erased::erased;
 
 /// What has settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -172,59 +173,65 @@ pub struct AlterConfig {
     pub change: ConfigChange,
 }
 
-impl Admin {
-    /// The settings of these resources; with documentation where wanted.
-    pub async fn describe_configs(
-        &self,
-        resources: &[ConfigResource],
-        include_documentation: bool,
-    ) -> Result<Outcomes<ConfigResource, Vec<ConfigEntry>>, AdminError> {
-        let mut all = Vec::new();
-        for (broker, resources) in by_broker(resources) {
-            let resource = |resource: &&ConfigResource| DescribeConfigsResource {
-                resource_type: resource.kind.code(),
-                resource_name: resource.name.clone().into(),
-                configuration_keys: None,
-            };
-            let request = DescribeConfigsRequest {
-                resources: resources.iter().map(resource).collect(),
-                include_synonyms: true,
-                include_documentation,
-            };
-            let response = match broker {
-                Some(id) => self.cluster.call_broker(id, &request).await?,
-                None => self.cluster.call_any(&request).await?,
-            };
-            all.extend(response.results.into_iter().filter_map(described));
+erased!(
+    /// Settings.
+    impl Admin {
+        /// The settings of these resources; with documentation where wanted.
+        pub async fn describe_configs(
+            &self,
+            resources: &[ConfigResource],
+            include_documentation: bool,
+        ) -> Result<Outcomes<ConfigResource, Vec<ConfigEntry>>, AdminError> {
+            let mut all = Vec::new();
+            for (broker, resources) in by_broker(resources) {
+                let resource = |resource: &&ConfigResource| DescribeConfigsResource {
+                    resource_type: resource.kind.code(),
+                    resource_name: resource.name.clone().into(),
+                    configuration_keys: None,
+                };
+                let request = DescribeConfigsRequest {
+                    resources: resources.iter().map(resource).collect(),
+                    include_synonyms: true,
+                    include_documentation,
+                };
+                let response = match broker {
+                    Some(id) => self.cluster.call_broker(id, &request).await?,
+                    None => self.cluster.call_any(&request).await?,
+                };
+                all.extend(response.results.into_iter().filter_map(described));
+            }
+            Ok(all)
         }
-        Ok(all)
-    }
 
-    /// Changes settings one by one, leaving the others as they are.
-    pub async fn alter_configs(
-        &self,
-        changes: &[(ConfigResource, Vec<AlterConfig>)],
-        validate_only: bool,
-    ) -> Result<Outcomes<ConfigResource, ()>, AdminError> {
-        let resources: Vec<ConfigResource> = changes.iter().map(|(resource, _)| resource.clone()).collect();
-        let mut all = Vec::new();
-        for (broker, group) in by_broker(&resources) {
-            let chosen = changes.iter().filter(|(resource, _)| group.contains(&resource));
-            let request =
-                IncrementalAlterConfigsRequest { resources: chosen.map(alteration).collect(), validate_only };
-            let response = match broker {
-                Some(id) => self.cluster.call_broker(id, &request).await?,
-                None => self.cluster.call_any(&request).await?,
-            };
-            all.extend(response.responses.into_iter().filter_map(|r| {
-                let kind = ResourceType::from_code(r.resource_type)?;
-                let resource = ConfigResource { kind, name: r.resource_name.into_owned() };
-                Some((resource, Refusal::check(r.error_code, r.error_message)))
-            }));
+        /// Changes settings one by one, leaving the others as they are.
+        pub async fn alter_configs(
+            &self,
+            changes: &[(ConfigResource, Vec<AlterConfig>)],
+            validate_only: bool,
+        ) -> Result<Outcomes<ConfigResource, ()>, AdminError> {
+            let resources: Vec<ConfigResource> =
+                changes.iter().map(|(resource, _)| resource.clone()).collect();
+            let mut all = Vec::new();
+            for (broker, group) in by_broker(&resources) {
+                let chosen = changes.iter().filter(|(resource, _)| group.contains(&resource));
+                let request = IncrementalAlterConfigsRequest {
+                    resources: chosen.map(alteration).collect(),
+                    validate_only,
+                };
+                let response = match broker {
+                    Some(id) => self.cluster.call_broker(id, &request).await?,
+                    None => self.cluster.call_any(&request).await?,
+                };
+                all.extend(response.responses.into_iter().filter_map(|r| {
+                    let kind = ResourceType::from_code(r.resource_type)?;
+                    let resource = ConfigResource { kind, name: r.resource_name.into_owned() };
+                    Some((resource, Refusal::check(r.error_code, r.error_message)))
+                }));
+            }
+            Ok(all)
         }
-        Ok(all)
     }
-}
+);
 
 /// The resources by whom to ask: a certain broker, or any.
 fn by_broker(resources: &[ConfigResource]) -> Vec<(Option<i32>, Vec<&ConfigResource>)> {

@@ -9,6 +9,7 @@ use super::Admin;
 use crate::cluster::Cluster;
 use crate::config::AdminConfig;
 use crate::connection::{Connection, Pending, Response};
+use crate::erased::erased;
 use crate::error::RequestError;
 
 /// A connection to one broker. Clones share it.
@@ -28,20 +29,25 @@ impl Admin {
     pub fn with_network(config: AdminConfig, network: Arc<dyn Network>) -> Self {
         Self::over(Cluster::with_network(config.client, network))
     }
-
-    /// Returns this client's connection to a broker, or to any broker.
-    pub async fn connection(&self, broker: Option<i32>) -> Result<BrokerConnection, RequestError> {
-        Ok(BrokerConnection(match broker {
-            Some(id) => self.cluster.broker(id).await?,
-            None => self.cluster.any_broker().await?,
-        }))
-    }
-
-    /// Opens a connection for the caller alone, for requests that would hold up others.
-    pub async fn dedicated_connection(&self, broker: i32) -> Result<BrokerConnection, RequestError> {
-        Ok(BrokerConnection(self.cluster.dedicated(broker).await?))
-    }
 }
+
+erased!(
+    /// Connections for requests of the caller's own.
+    impl Admin {
+        /// Returns this client's connection to a broker, or to any broker.
+        pub async fn connection(&self, broker: Option<i32>) -> Result<BrokerConnection, RequestError> {
+            Ok(BrokerConnection(match broker {
+                Some(id) => self.cluster.broker(id).await?,
+                None => self.cluster.any_broker().await?,
+            }))
+        }
+
+        /// Opens a connection for the caller alone, for requests that would hold up others.
+        pub async fn dedicated_connection(&self, broker: i32) -> Result<BrokerConnection, RequestError> {
+            Ok(BrokerConnection(self.cluster.dedicated(broker).await?))
+        }
+    }
+);
 
 impl BrokerConnection {
     /// Sends a request in the newest version that both sides speak, and waits for its response.

@@ -15,6 +15,7 @@ use super::{Admin, AdminError, Outcomes, Refusal};
 use crate::TopicPartition;
 use crate::cluster::CoordinatorType;
 use crate::consumer::group::{offsets, subscription};
+use crate::erased::erased;
 use crate::topic_partition::by_topic;
 
 pub use crate::consumer::group::offsets::GroupOffset;
@@ -68,66 +69,139 @@ pub struct GroupMember {
     pub assignment: Vec<TopicPartition>,
 }
 
-impl Admin {
-    /// All groups of all brokers, by id; of certain states (`Stable`, `Empty`, …) or kinds (`Classic`,
-    /// `Consumer`, …) only, if any are given.
-    pub async fn list_groups(
-        &self,
-        states: &[&str],
-        kinds: &[&str],
-    ) -> Result<Vec<GroupListing>, AdminError> {
-        let brokers = self.describe_cluster(false).await?.brokers;
-        let request = ListGroupsRequest {
-            states_filter: states.iter().map(|state| (*state).into()).collect(),
-            types_filter: kinds.iter().map(|kind| (*kind).into()).collect(),
-        };
-        let mut groups = Vec::new();
-        for node in brokers {
-            let id = node.broker.id;
-            let response = self
-                .cluster
+erased!(
+    /// Groups and their offsets.
+    impl Admin {
+        /// All groups of all brokers, by id; of certain states (`Stable`, `Empty`, …) or kinds (`Classic`,
+        /// `Consumer`, …) only, if any are given.
+        pub async fn list_groups(
+            &self,
+            states: &[&str],
+            kinds: &[&str],
+        ) -> Result<Vec<GroupListing>, AdminError> {
+            let brokers = self.describe_cluster(false).await?.brokers;
+            let request = ListGroupsRequest {
+                states_filter: states.iter().map(|state| (*state).into()).collect(),
+                types_filter: kinds.iter().map(|kind| (*kind).into()).collect(),
+            };
+            let mut groups = Vec::new();
+            for node in brokers {
+                let id = node.broker.id;
+                let response = self
+                    .cluster
+                    .retrying(self.cluster.api_deadline(), AdminError::is_retriable, || async {
+                        let response = self.cluster.call_broker(id, &request).await?;
+                        let checked = Refusal::check(response.error_code, None::<&str>);
+                        checked.map_err(|refusal| {
+                            AdminError::refused(format!("groups of broker {id}"), refusal)
+                        })?;
+                        Ok(response)
+                    })
+                    .await?;
+                groups.extend(response.groups.into_iter().map(|group| GroupListing {
+                    id: group.group_id.into_owned(),
+                    protocol_type: group.protocol_type.into_owned(),
+                    state: group.group_state.into_owned(),
+                    kind: group.group_type.into_owned(),
+                    coordinator: id,
+                }));
+            }
+            groups.sort_by(|a, b| a.id.cmp(&b.id));
+            Ok(groups)
+        }
+
+        /// The broker that coordinates a group, or will when it has members.
+        pub async fn find_group_coordinator(&self, group: &str) -> Result<i32, AdminError> {
+            self.cluster
                 .retrying(self.cluster.api_deadline(), AdminError::is_retriable, || async {
-                    let response = self.cluster.call_broker(id, &request).await?;
-                    let checked = Refusal::check(response.error_code, None::<&str>);
-                    checked
-                        .map_err(|refusal| AdminError::refused(format!("groups of broker {id}"), refusal))?;
-                    Ok(response)
+                    let (_, found) = self.cluster.find_coordinator(CoordinatorType::Group, group).await?;
+                    found.map_err(|(code, message)| refused(group, Refusal { code, message }))
+                })
+                .await
+        }
+
+        /// A group of any kind, with its members.
+        pub async fn describe_group(&self, group: &str) -> Result<GroupDescription, AdminError> {
+            let classic = self.describe_classic_group(group).await;
+            let is_missing = matches!(&classic, Err(AdminError::Refused { refusal, .. })
+            if refusal.code == ErrorCode::GROUP_ID_NOT_FOUND);
+            if !is_missing {
+                return classic;
+            }
+            // It may be a group of a newer protocol; a broker without that knows no such group.
+            self.describe_assigned_group(group).await.or(classic)
+        }
+
+        /// A group's committed offsets: of these partitions, or of all.
+        pub async fn list_group_offsets(
+            &self,
+            group: &str,
+            partitions: Option<&[TopicPartition]>,
+        ) -> Result<BTreeMap<TopicPartition, GroupOffset>, AdminError> {
+            let deadline = self.cluster.api_deadline();
+            self.cluster
+                .retrying(deadline, offsets::OffsetsError::is_retriable, || async {
+                    let node = self.cluster.group_coordinator(group).await?;
+                    let connection = self.cluster.broker(node).await.map_err(crate::RequestError::from)?;
+                    offsets::fetch(&self.cluster, &connection, group, None, partitions).await
+                })
+                .await
+                .map_err(|error| offsets_error(group, error))
+        }
+
+        /// Sets a group's offsets. The group must have no members.
+        pub async fn alter_group_offsets(
+            &self,
+            group: &str,
+            offsets: &BTreeMap<TopicPartition, GroupOffset>,
+        ) -> Result<Outcomes<TopicPartition, ()>, AdminError> {
+            let deadline = self.cluster.api_deadline();
+            let committed = self
+                .cluster
+                .retrying(deadline, offsets::OffsetsError::is_retriable, || async {
+                    let node = self.cluster.group_coordinator(group).await?;
+                    let connection = self.cluster.broker(node).await.map_err(crate::RequestError::from)?;
+                    offsets::commit(&self.cluster, &connection, group, &offsets::Committer::none(), offsets)
+                        .await
+                })
+                .await
+                .map_err(|error| offsets_error(group, error))?;
+            let check = |(partition, code)| (partition, Refusal::check(code, None::<&str>));
+            Ok(committed.into_iter().map(check).collect())
+        }
+
+        /// Deletes a group's offsets of partitions whose topic no member subscribes to.
+        pub async fn delete_group_offsets(
+            &self,
+            group: &str,
+            partitions: &[TopicPartition],
+        ) -> Result<Outcomes<TopicPartition, ()>, AdminError> {
+            let topics =
+                by_topic(partitions.iter().map(|p| (p, ()))).into_iter().map(|(name, partitions)| {
+                    let partition = |(partition_index, ())| OffsetDeleteRequestPartition { partition_index };
+                    OffsetDeleteRequestTopic {
+                        name: name.to_string().into(),
+                        partitions: partitions.into_iter().map(partition).collect(),
+                    }
+                });
+            let request = OffsetDeleteRequest { group_id: group.into(), topics: topics.collect() };
+            let (_, topics) = self
+                .of_coordinator(group, &request, |response| {
+                    Refusal::check(response.error_code, None::<&str>).map(|()| response.topics)
                 })
                 .await?;
-            groups.extend(response.groups.into_iter().map(|group| GroupListing {
-                id: group.group_id.into_owned(),
-                protocol_type: group.protocol_type.into_owned(),
-                state: group.group_state.into_owned(),
-                kind: group.group_type.into_owned(),
-                coordinator: id,
-            }));
+            let results = topics.into_iter().flat_map(|topic| {
+                topic.partitions.into_iter().map(move |p| {
+                    let partition = TopicPartition::new(&topic.name, p.partition_index);
+                    (partition, Refusal::check(p.error_code, None::<&str>))
+                })
+            });
+            Ok(results.collect())
         }
-        groups.sort_by(|a, b| a.id.cmp(&b.id));
-        Ok(groups)
     }
+);
 
-    /// The broker that coordinates a group, or will when it has members.
-    pub async fn find_group_coordinator(&self, group: &str) -> Result<i32, AdminError> {
-        self.cluster
-            .retrying(self.cluster.api_deadline(), AdminError::is_retriable, || async {
-                let (_, found) = self.cluster.find_coordinator(CoordinatorType::Group, group).await?;
-                found.map_err(|(code, message)| refused(group, Refusal { code, message }))
-            })
-            .await
-    }
-
-    /// A group of any kind, with its members.
-    pub async fn describe_group(&self, group: &str) -> Result<GroupDescription, AdminError> {
-        let classic = self.describe_classic_group(group).await;
-        let is_missing = matches!(&classic, Err(AdminError::Refused { refusal, .. })
-            if refusal.code == ErrorCode::GROUP_ID_NOT_FOUND);
-        if !is_missing {
-            return classic;
-        }
-        // It may be a group of a newer protocol; a broker without that knows no such group.
-        self.describe_assigned_group(group).await.or(classic)
-    }
-
+impl Admin {
     async fn describe_classic_group(&self, group: &str) -> Result<GroupDescription, AdminError> {
         let request = DescribeGroupsRequest { groups: vec![group.into()], ..Default::default() };
         let (coordinator, described) = self
@@ -168,71 +242,6 @@ impl Admin {
             outcomes.push((group.to_owned(), refusal_of(deleted.map(|_| ()))?));
         }
         Ok(outcomes)
-    }
-
-    /// A group's committed offsets: of these partitions, or of all.
-    pub async fn list_group_offsets(
-        &self,
-        group: &str,
-        partitions: Option<&[TopicPartition]>,
-    ) -> Result<BTreeMap<TopicPartition, GroupOffset>, AdminError> {
-        let deadline = self.cluster.api_deadline();
-        self.cluster
-            .retrying(deadline, offsets::OffsetsError::is_retriable, || async {
-                let node = self.cluster.group_coordinator(group).await?;
-                let connection = self.cluster.broker(node).await.map_err(crate::RequestError::from)?;
-                offsets::fetch(&self.cluster, &connection, group, None, partitions).await
-            })
-            .await
-            .map_err(|error| offsets_error(group, error))
-    }
-
-    /// Sets a group's offsets. The group must have no members.
-    pub async fn alter_group_offsets(
-        &self,
-        group: &str,
-        offsets: &BTreeMap<TopicPartition, GroupOffset>,
-    ) -> Result<Outcomes<TopicPartition, ()>, AdminError> {
-        let deadline = self.cluster.api_deadline();
-        let committed = self
-            .cluster
-            .retrying(deadline, offsets::OffsetsError::is_retriable, || async {
-                let node = self.cluster.group_coordinator(group).await?;
-                let connection = self.cluster.broker(node).await.map_err(crate::RequestError::from)?;
-                offsets::commit(&self.cluster, &connection, group, &offsets::Committer::none(), offsets).await
-            })
-            .await
-            .map_err(|error| offsets_error(group, error))?;
-        let check = |(partition, code)| (partition, Refusal::check(code, None::<&str>));
-        Ok(committed.into_iter().map(check).collect())
-    }
-
-    /// Deletes a group's offsets of partitions whose topic no member subscribes to.
-    pub async fn delete_group_offsets(
-        &self,
-        group: &str,
-        partitions: &[TopicPartition],
-    ) -> Result<Outcomes<TopicPartition, ()>, AdminError> {
-        let topics = by_topic(partitions.iter().map(|p| (p, ()))).into_iter().map(|(name, partitions)| {
-            let partition = |(partition_index, ())| OffsetDeleteRequestPartition { partition_index };
-            OffsetDeleteRequestTopic {
-                name: name.to_string().into(),
-                partitions: partitions.into_iter().map(partition).collect(),
-            }
-        });
-        let request = OffsetDeleteRequest { group_id: group.into(), topics: topics.collect() };
-        let (_, topics) = self
-            .of_coordinator(group, &request, |response| {
-                Refusal::check(response.error_code, None::<&str>).map(|()| response.topics)
-            })
-            .await?;
-        let results = topics.into_iter().flat_map(|topic| {
-            topic.partitions.into_iter().map(move |p| {
-                let partition = TopicPartition::new(&topic.name, p.partition_index);
-                (partition, Refusal::check(p.error_code, None::<&str>))
-            })
-        });
-        Ok(results.collect())
     }
 
     /// Asks a group's coordinator, looking it up again as long as answers say that it is worth it.

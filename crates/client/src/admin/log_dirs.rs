@@ -8,6 +8,7 @@ use klamm_protocol::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsReques
 
 use super::{Admin, AdminError, Outcomes, Refusal};
 use crate::TopicPartition;
+use crate::erased::erased;
 use crate::topic_partition::by_topic;
 
 /// A log directory of a broker.
@@ -40,45 +41,49 @@ pub struct LogDirReplica {
     pub is_future: bool,
 }
 
-impl Admin {
-    /// A broker's log directories with all that lies in them.
-    pub async fn describe_log_dirs(&self, broker: i32) -> Result<Vec<LogDir>, AdminError> {
-        let response = self.cluster.call_broker(broker, &DescribeLogDirsRequest { topics: None }).await?;
-        Refusal::check(response.error_code, None::<&str>)
-            .map_err(|refusal| AdminError::refused(format!("log directories of broker {broker}"), refusal))?;
-        Ok(response.results.into_iter().map(log_dir).collect())
-    }
+erased!(
+    /// Log directories.
+    impl Admin {
+        /// A broker's log directories with all that lies in them.
+        pub async fn describe_log_dirs(&self, broker: i32) -> Result<Vec<LogDir>, AdminError> {
+            let response = self.cluster.call_broker(broker, &DescribeLogDirsRequest { topics: None }).await?;
+            Refusal::check(response.error_code, None::<&str>).map_err(|refusal| {
+                AdminError::refused(format!("log directories of broker {broker}"), refusal)
+            })?;
+            Ok(response.results.into_iter().map(log_dir).collect())
+        }
 
-    /// Moves a broker's replicas to other log directories of it. The answer says that the copying has begun:
-    /// [`Admin::describe_log_dirs`] shows where replicas are, and which are on their way.
-    pub async fn alter_replica_log_dirs(
-        &self,
-        broker: i32,
-        directories: &BTreeMap<TopicPartition, String>,
-    ) -> Result<Outcomes<TopicPartition, ()>, AdminError> {
-        let mut paths: Vec<&String> = directories.values().collect();
-        paths.sort();
-        paths.dedup();
-        let directory = |path: &String| {
-            let moved =
-                directories.iter().filter(|(_, to)| *to == path).map(|(partition, _)| (partition, ()));
-            let topics = by_topic(moved).into_iter().map(|(name, partitions)| AlterReplicaLogDirTopic {
-                name: name.to_string().into(),
-                partitions: partitions.into_iter().map(|(index, ())| index).collect(),
+        /// Moves a broker's replicas to other log directories of it. The answer says that the copying has
+        /// begun: [`Admin::describe_log_dirs`] shows where replicas are, and which are on their way.
+        pub async fn alter_replica_log_dirs(
+            &self,
+            broker: i32,
+            directories: &BTreeMap<TopicPartition, String>,
+        ) -> Result<Outcomes<TopicPartition, ()>, AdminError> {
+            let mut paths: Vec<&String> = directories.values().collect();
+            paths.sort();
+            paths.dedup();
+            let directory = |path: &String| {
+                let moved =
+                    directories.iter().filter(|(_, to)| *to == path).map(|(partition, _)| (partition, ()));
+                let topics = by_topic(moved).into_iter().map(|(name, partitions)| AlterReplicaLogDirTopic {
+                    name: name.to_string().into(),
+                    partitions: partitions.into_iter().map(|(index, ())| index).collect(),
+                });
+                AlterReplicaLogDir { path: path.clone().into(), topics: topics.collect() }
+            };
+            let request = AlterReplicaLogDirsRequest { dirs: paths.into_iter().map(directory).collect() };
+            let response = self.cluster.call_broker(broker, &request).await?;
+            let results = response.results.into_iter().flat_map(|topic| {
+                topic.partitions.into_iter().map(move |p| {
+                    let partition = TopicPartition::new(&topic.topic_name, p.partition_index);
+                    (partition, Refusal::check(p.error_code, None::<&str>))
+                })
             });
-            AlterReplicaLogDir { path: path.clone().into(), topics: topics.collect() }
-        };
-        let request = AlterReplicaLogDirsRequest { dirs: paths.into_iter().map(directory).collect() };
-        let response = self.cluster.call_broker(broker, &request).await?;
-        let results = response.results.into_iter().flat_map(|topic| {
-            topic.partitions.into_iter().map(move |p| {
-                let partition = TopicPartition::new(&topic.topic_name, p.partition_index);
-                (partition, Refusal::check(p.error_code, None::<&str>))
-            })
-        });
-        Ok(results.collect())
+            Ok(results.collect())
+        }
     }
-}
+);
 
 fn log_dir(result: DescribeLogDirsResult<'_>) -> LogDir {
     let replicas = result.topics.into_iter().flat_map(|topic| {

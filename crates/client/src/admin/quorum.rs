@@ -9,6 +9,7 @@ use klamm_protocol::messages::{AddRaftVoterRequest, DescribeQuorumRequest, Remov
 use klamm_protocol::{ErrorCode, Uuid};
 
 use super::{Admin, AdminError, Refusal};
+use crate::erased::erased;
 
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
@@ -44,72 +45,78 @@ pub struct QuorumReplica {
     pub last_caught_up_ms: i64,
 }
 
-impl Admin {
-    /// The metadata quorum as its leader sees it.
-    pub async fn describe_quorum(&self) -> Result<Quorum, AdminError> {
-        let request = DescribeQuorumRequest {
-            topics: vec![TopicData {
-                topic_name: METADATA_TOPIC.into(),
-                partitions: vec![PartitionData { partition_index: 0 }],
-            }],
-        };
-        let response = self.cluster.call_broker_or_controller(&request, |r| r.error_code).await?;
-        let refused = |refusal| AdminError::refused("the metadata quorum", refusal);
-        Refusal::check(response.error_code, response.error_message).map_err(refused)?;
-        let endpoints = response.nodes.into_iter().map(|node| {
-            let listeners = node.listeners.into_iter().map(|l| (l.host.into_owned(), l.port));
-            (node.node_id, listeners.collect())
-        });
-        let endpoints = endpoints.collect();
-        let partition = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
-        let missing = Refusal { code: ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, message: None };
-        let partition = partition.ok_or_else(|| refused(missing))?;
-        Refusal::check(partition.error_code, partition.error_message).map_err(refused)?;
-        Ok(Quorum {
-            leader: partition.leader_id,
-            leader_epoch: partition.leader_epoch,
-            high_watermark: partition.high_watermark,
-            voters: partition.current_voters.iter().map(replica).collect(),
-            observers: partition.observers.iter().map(replica).collect(),
-            endpoints,
-        })
-    }
+erased!(
+    /// The metadata quorum.
+    impl Admin {
+        /// The metadata quorum as its leader sees it.
+        pub async fn describe_quorum(&self) -> Result<Quorum, AdminError> {
+            let request = DescribeQuorumRequest {
+                topics: vec![TopicData {
+                    topic_name: METADATA_TOPIC.into(),
+                    partitions: vec![PartitionData { partition_index: 0 }],
+                }],
+            };
+            let response = self.cluster.call_broker_or_controller(&request, |r| r.error_code).await?;
+            let refused = |refusal| AdminError::refused("the metadata quorum", refusal);
+            Refusal::check(response.error_code, response.error_message).map_err(refused)?;
+            let endpoints = response.nodes.into_iter().map(|node| {
+                let listeners = node.listeners.into_iter().map(|l| (l.host.into_owned(), l.port));
+                (node.node_id, listeners.collect())
+            });
+            let endpoints = endpoints.collect();
+            let partition = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
+            let missing = Refusal { code: ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, message: None };
+            let partition = partition.ok_or_else(|| refused(missing))?;
+            Refusal::check(partition.error_code, partition.error_message).map_err(refused)?;
+            Ok(Quorum {
+                leader: partition.leader_id,
+                leader_epoch: partition.leader_epoch,
+                high_watermark: partition.high_watermark,
+                voters: partition.current_voters.iter().map(replica).collect(),
+                observers: partition.observers.iter().map(replica).collect(),
+                endpoints,
+            })
+        }
 
-    /// Makes an observer of the metadata log a voter. `listeners` are name, host and port of its controller
-    /// listeners.
-    pub async fn add_raft_voter(
-        &self,
-        voter: i32,
-        directory_id: Uuid,
-        listeners: &[(String, String, u16)],
-    ) -> Result<(), AdminError> {
-        let listener = |(name, host, port): &(String, String, u16)| Listener {
-            name: name.clone().into(),
-            host: host.clone().into(),
-            port: *port,
-        };
-        let request = AddRaftVoterRequest {
-            cluster_id: None,
-            timeout_ms: self.operation_timeout_ms(),
-            voter_id: voter,
-            voter_directory_id: directory_id,
-            listeners: listeners.iter().map(listener).collect(),
-            ..AddRaftVoterRequest::default()
-        };
-        let response = self.cluster.call_broker_or_controller(&request, |r| r.error_code).await?;
-        Refusal::check(response.error_code, response.error_message)
-            .map_err(|refusal| AdminError::refused(format!("voter {voter}"), refusal))
-    }
+        /// Makes an observer of the metadata log a voter. `listeners` are name, host and port of its
+        /// controller listeners.
+        pub async fn add_raft_voter(
+            &self,
+            voter: i32,
+            directory_id: Uuid,
+            listeners: &[(String, String, u16)],
+        ) -> Result<(), AdminError> {
+            let listener = |(name, host, port): &(String, String, u16)| Listener {
+                name: name.clone().into(),
+                host: host.clone().into(),
+                port: *port,
+            };
+            let request = AddRaftVoterRequest {
+                cluster_id: None,
+                timeout_ms: self.operation_timeout_ms(),
+                voter_id: voter,
+                voter_directory_id: directory_id,
+                listeners: listeners.iter().map(listener).collect(),
+                ..AddRaftVoterRequest::default()
+            };
+            let response = self.cluster.call_broker_or_controller(&request, |r| r.error_code).await?;
+            Refusal::check(response.error_code, response.error_message)
+                .map_err(|refusal| AdminError::refused(format!("voter {voter}"), refusal))
+        }
 
-    /// Makes a voter an observer.
-    pub async fn remove_raft_voter(&self, voter: i32, directory_id: Uuid) -> Result<(), AdminError> {
-        let request =
-            RemoveRaftVoterRequest { cluster_id: None, voter_id: voter, voter_directory_id: directory_id };
-        let response = self.cluster.call_broker_or_controller(&request, |r| r.error_code).await?;
-        Refusal::check(response.error_code, response.error_message)
-            .map_err(|refusal| AdminError::refused(format!("voter {voter}"), refusal))
+        /// Makes a voter an observer.
+        pub async fn remove_raft_voter(&self, voter: i32, directory_id: Uuid) -> Result<(), AdminError> {
+            let request = RemoveRaftVoterRequest {
+                cluster_id: None,
+                voter_id: voter,
+                voter_directory_id: directory_id,
+            };
+            let response = self.cluster.call_broker_or_controller(&request, |r| r.error_code).await?;
+            Refusal::check(response.error_code, response.error_message)
+                .map_err(|refusal| AdminError::refused(format!("voter {voter}"), refusal))
+        }
     }
-}
+);
 
 fn replica(replica: &ReplicaState) -> QuorumReplica {
     QuorumReplica {

@@ -7,6 +7,7 @@ use klamm_protocol::messages::alter_client_quotas_request::{EntityData, EntryDat
 use klamm_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
 
 use super::{Admin, AdminError, first_error};
+use crate::erased::erased;
 
 /// The clients that a quota is for: a user, a client id, both together, or an address.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,47 +47,53 @@ impl fmt::Display for QuotaEntity {
     }
 }
 
-impl Admin {
-    /// Returns all quotas, by entity and by name, such as `producer_byte_rate`.
-    pub async fn describe_client_quotas(
-        &self,
-    ) -> Result<BTreeMap<QuotaEntity, BTreeMap<String, f64>>, AdminError> {
-        let response = self.cluster.call_any(&DescribeClientQuotasRequest::default()).await?;
-        AdminError::check("the quotas", response.error_code, response.error_message.as_deref())?;
-        let entries = response.entries.into_iter().flatten().map(|entry| {
-            let part = |kind: &str| {
-                let name = &entry.entity.iter().find(|part| part.entity_type == kind)?.entity_name;
-                Some(name.as_ref().map_or(QuotaName::Default, |name| QuotaName::Named(name.to_string())))
-            };
-            let entity = QuotaEntity { user: part("user"), client_id: part("client-id"), ip: part("ip") };
-            (entity, entry.values.into_iter().map(|quota| (quota.key.into_owned(), quota.value)).collect())
-        });
-        Ok(entries.collect())
-    }
+erased!(
+    /// Client quotas.
+    impl Admin {
+        /// Returns all quotas, by entity and by name, such as `producer_byte_rate`.
+        pub async fn describe_client_quotas(
+            &self,
+        ) -> Result<BTreeMap<QuotaEntity, BTreeMap<String, f64>>, AdminError> {
+            let response = self.cluster.call_any(&DescribeClientQuotasRequest::default()).await?;
+            AdminError::check("the quotas", response.error_code, response.error_message.as_deref())?;
+            let entries = response.entries.into_iter().flatten().map(|entry| {
+                let part = |kind: &str| {
+                    let name = &entry.entity.iter().find(|part| part.entity_type == kind)?.entity_name;
+                    Some(name.as_ref().map_or(QuotaName::Default, |name| QuotaName::Named(name.to_string())))
+                };
+                let entity = QuotaEntity { user: part("user"), client_id: part("client-id"), ip: part("ip") };
+                (
+                    entity,
+                    entry.values.into_iter().map(|quota| (quota.key.into_owned(), quota.value)).collect(),
+                )
+            });
+            Ok(entries.collect())
+        }
 
-    /// Sets quotas of an entity, all or none. A value of `None` removes the quota.
-    pub async fn alter_client_quotas(
-        &self,
-        entity: &QuotaEntity,
-        changes: &[(&str, Option<f64>)],
-    ) -> Result<(), AdminError> {
-        let parts = entity.parts().map(|(kind, name)| EntityData {
-            entity_type: kind.into(),
-            entity_name: name.map(|name| name.to_owned().into()),
-        });
-        let ops = changes.iter().map(|(key, value)| OpData {
-            key: key.to_string().into(),
-            value: value.unwrap_or(0.0),
-            remove: value.is_none(),
-        });
-        let entries = vec![EntryData { entity: parts.collect(), ops: ops.collect() }];
-        let request = AlterClientQuotasRequest { entries, validate_only: false };
-        let call = self
-            .cluster
-            .call_controller(&request, |it| first_error(it.entries.iter().map(|it| it.error_code)));
-        let (results, subject) = (call.await?.entries, format!("the quotas of {entity}"));
-        results
-            .iter()
-            .try_for_each(|it| AdminError::check(&subject, it.error_code, it.error_message.as_deref()))
+        /// Sets quotas of an entity, all or none. A value of `None` removes the quota.
+        pub async fn alter_client_quotas(
+            &self,
+            entity: &QuotaEntity,
+            changes: &[(&str, Option<f64>)],
+        ) -> Result<(), AdminError> {
+            let parts = entity.parts().map(|(kind, name)| EntityData {
+                entity_type: kind.into(),
+                entity_name: name.map(|name| name.to_owned().into()),
+            });
+            let ops = changes.iter().map(|(key, value)| OpData {
+                key: key.to_string().into(),
+                value: value.unwrap_or(0.0),
+                remove: value.is_none(),
+            });
+            let entries = vec![EntryData { entity: parts.collect(), ops: ops.collect() }];
+            let request = AlterClientQuotasRequest { entries, validate_only: false };
+            let call = self
+                .cluster
+                .call_controller(&request, |it| first_error(it.entries.iter().map(|it| it.error_code)));
+            let (results, subject) = (call.await?.entries, format!("the quotas of {entity}"));
+            results
+                .iter()
+                .try_for_each(|it| AdminError::check(&subject, it.error_code, it.error_message.as_deref()))
+        }
     }
-}
+);

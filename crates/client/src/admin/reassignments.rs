@@ -10,6 +10,7 @@ use klamm_protocol::messages::{AlterPartitionReassignmentsRequest, ListPartition
 
 use super::{Admin, AdminError, Outcomes, Refusal};
 use crate::TopicPartition;
+use crate::erased::erased;
 use crate::topic_partition::by_topic;
 
 /// A reassignment under way.
@@ -30,64 +31,69 @@ impl Reassignment {
     }
 }
 
-impl Admin {
-    /// Gives partitions these replicas, the preferred leader first; `None` cancels a move under way. The
-    /// answer says that it has begun: [`Admin::list_partition_reassignments`] shows what is still under way.
-    pub async fn alter_partition_reassignments(
-        &self,
-        replicas: &BTreeMap<TopicPartition, Option<Vec<i32>>>,
-    ) -> Result<Outcomes<TopicPartition, ()>, AdminError> {
-        let topics = by_topic(replicas).into_iter().map(|(name, partitions)| ReassignableTopic {
-            name: name.to_string().into(),
-            partitions: partitions.into_iter().map(reassignable).collect(),
-        });
-        let request = AlterPartitionReassignmentsRequest {
-            timeout_ms: self.operation_timeout_ms(),
-            topics: topics.collect(),
-            ..AlterPartitionReassignmentsRequest::default()
-        };
-        let response = self.cluster.call_controller(&request, |response| response.error_code).await?;
-        Refusal::check(response.error_code, response.error_message)
-            .map_err(|refusal| AdminError::refused("the reassignment", refusal))?;
-        let results = response.responses.into_iter().flat_map(|topic| {
-            topic.partitions.into_iter().map(move |p| {
-                let partition = TopicPartition::new(&topic.name, p.partition_index);
-                (partition, Refusal::check(p.error_code, p.error_message))
-            })
-        });
-        Ok(results.collect())
-    }
-
-    /// The moves under way, of these partitions or of all.
-    pub async fn list_partition_reassignments(
-        &self,
-        partitions: Option<&[TopicPartition]>,
-    ) -> Result<BTreeMap<TopicPartition, Reassignment>, AdminError> {
-        let topics = partitions.map(|partitions| {
-            let topics = by_topic(partitions.iter().map(|partition| (partition, ()))).into_iter();
-            let topic = |(name, partitions): (std::sync::Arc<str>, Vec<(i32, ())>)| {
-                let partition_indexes = partitions.into_iter().map(|(index, ())| index).collect();
-                ListPartitionReassignmentsTopics { name: name.to_string().into(), partition_indexes }
+erased!(
+    /// Reassignments.
+    impl Admin {
+        /// Gives partitions these replicas, the preferred leader first; `None` cancels a move under way. The
+        /// answer says that it has begun: [`Admin::list_partition_reassignments`] shows what is still under
+        /// way.
+        pub async fn alter_partition_reassignments(
+            &self,
+            replicas: &BTreeMap<TopicPartition, Option<Vec<i32>>>,
+        ) -> Result<Outcomes<TopicPartition, ()>, AdminError> {
+            let topics = by_topic(replicas).into_iter().map(|(name, partitions)| ReassignableTopic {
+                name: name.to_string().into(),
+                partitions: partitions.into_iter().map(reassignable).collect(),
+            });
+            let request = AlterPartitionReassignmentsRequest {
+                timeout_ms: self.operation_timeout_ms(),
+                topics: topics.collect(),
+                ..AlterPartitionReassignmentsRequest::default()
             };
-            topics.map(topic).collect()
-        });
-        let request = ListPartitionReassignmentsRequest { timeout_ms: self.operation_timeout_ms(), topics };
-        let response = self.cluster.call_controller(&request, |response| response.error_code).await?;
-        Refusal::check(response.error_code, response.error_message)
-            .map_err(|refusal| AdminError::refused("the reassignments", refusal))?;
-        let moves = response.topics.into_iter().flat_map(|topic| {
-            topic.partitions.into_iter().map(move |p| {
-                let reassignment = Reassignment {
-                    replicas: p.replicas,
-                    adding: p.adding_replicas,
-                    removing: p.removing_replicas,
+            let response = self.cluster.call_controller(&request, |response| response.error_code).await?;
+            Refusal::check(response.error_code, response.error_message)
+                .map_err(|refusal| AdminError::refused("the reassignment", refusal))?;
+            let results = response.responses.into_iter().flat_map(|topic| {
+                topic.partitions.into_iter().map(move |p| {
+                    let partition = TopicPartition::new(&topic.name, p.partition_index);
+                    (partition, Refusal::check(p.error_code, p.error_message))
+                })
+            });
+            Ok(results.collect())
+        }
+
+        /// The moves under way, of these partitions or of all.
+        pub async fn list_partition_reassignments(
+            &self,
+            partitions: Option<&[TopicPartition]>,
+        ) -> Result<BTreeMap<TopicPartition, Reassignment>, AdminError> {
+            let topics = partitions.map(|partitions| {
+                let topics = by_topic(partitions.iter().map(|partition| (partition, ()))).into_iter();
+                let topic = |(name, partitions): (std::sync::Arc<str>, Vec<(i32, ())>)| {
+                    let partition_indexes = partitions.into_iter().map(|(index, ())| index).collect();
+                    ListPartitionReassignmentsTopics { name: name.to_string().into(), partition_indexes }
                 };
-                (TopicPartition::new(&topic.name, p.partition_index), reassignment)
-            })
-        });
-        Ok(moves.collect())
+                topics.map(topic).collect()
+            });
+            let request =
+                ListPartitionReassignmentsRequest { timeout_ms: self.operation_timeout_ms(), topics };
+            let response = self.cluster.call_controller(&request, |response| response.error_code).await?;
+            Refusal::check(response.error_code, response.error_message)
+                .map_err(|refusal| AdminError::refused("the reassignments", refusal))?;
+            let moves = response.topics.into_iter().flat_map(|topic| {
+                topic.partitions.into_iter().map(move |p| {
+                    let reassignment = Reassignment {
+                        replicas: p.replicas,
+                        adding: p.adding_replicas,
+                        removing: p.removing_replicas,
+                    };
+                    (TopicPartition::new(&topic.name, p.partition_index), reassignment)
+                })
+            });
+            Ok(moves.collect())
+        }
     }
-}
+);
 
 fn reassignable((partition_index, replicas): (i32, &Option<Vec<i32>>)) -> ReassignablePartition {
     ReassignablePartition { partition_index, replicas: replicas.clone() }

@@ -15,6 +15,7 @@ use klamm_protocol::messages::{
 
 use super::{Admin, AdminError, GroupDescription, GroupMember, Outcomes, Refusal};
 use crate::TopicPartition;
+use crate::erased::erased;
 use crate::topic_partition::by_topic;
 
 /// The protocol type of share groups.
@@ -28,6 +29,73 @@ pub struct ShareGroupOffset {
     /// How many records are not finished, where the broker knows.
     pub lag: Option<i64>,
 }
+
+erased!(
+    /// Offsets of share groups.
+    impl Admin {
+        /// How far a share group is with each partition that it consumes.
+        pub async fn list_share_group_offsets(
+            &self,
+            group: &str,
+        ) -> Result<BTreeMap<TopicPartition, ShareGroupOffset>, AdminError> {
+            let asked = DescribeShareGroupOffsetsRequestGroup { group_id: group.into(), topics: None };
+            let request = DescribeShareGroupOffsetsRequest { groups: vec![asked] };
+            let (_, topics) = self
+                .of_coordinator(group, &request, |response| {
+                    let Some(described) = response.groups.into_iter().next() else { return Ok(Vec::new()) };
+                    for partition in described.topics.iter().flat_map(|topic| &topic.partitions) {
+                        Refusal::check(partition.error_code, partition.error_message.clone())?;
+                    }
+                    Refusal::check(described.error_code, described.error_message).map(|()| described.topics)
+                })
+                .await?;
+            let known = |number: i64| Some(number).filter(|number| *number >= 0);
+            let offsets = topics.iter().flat_map(|topic| {
+                topic.partitions.iter().map(|partition| {
+                    let name = TopicPartition::new(&topic.topic_name, partition.partition_index);
+                    let offset = ShareGroupOffset {
+                        start_offset: known(partition.start_offset),
+                        lag: known(partition.lag),
+                    };
+                    (name, offset)
+                })
+            });
+            Ok(offsets.collect())
+        }
+
+        /// Has a share group begin anew at these offsets. The group must have no members.
+        pub async fn alter_share_group_offsets(
+            &self,
+            group: &str,
+            offsets: &BTreeMap<TopicPartition, i64>,
+        ) -> Result<Outcomes<TopicPartition, ()>, AdminError> {
+            let topics = by_topic(offsets.iter().map(|(partition, offset)| (partition, *offset))).into_iter();
+            let topics = topics.map(|(name, partitions)| AlterShareGroupOffsetsRequestTopic {
+                topic_name: name.to_string().into(),
+                partitions: partitions
+                    .into_iter()
+                    .map(|(partition_index, start_offset)| AlterShareGroupOffsetsRequestPartition {
+                        partition_index,
+                        start_offset,
+                    })
+                    .collect(),
+            });
+            let request = AlterShareGroupOffsetsRequest { group_id: group.into(), topics: topics.collect() };
+            let (_, topics) = self
+                .of_coordinator(group, &request, |response| {
+                    Refusal::check(response.error_code, response.error_message).map(|()| response.responses)
+                })
+                .await?;
+            let outcomes = topics.into_iter().flat_map(|topic| {
+                topic.partitions.into_iter().map(move |partition| {
+                    let name = TopicPartition::new(&topic.topic_name, partition.partition_index);
+                    (name, Refusal::check(partition.error_code, partition.error_message))
+                })
+            });
+            Ok(outcomes.collect())
+        }
+    }
+);
 
 impl Admin {
     pub(super) async fn describe_share_group(&self, group: &str) -> Result<GroupDescription, AdminError> {
@@ -47,68 +115,6 @@ impl Admin {
             coordinator,
             members: described.members.into_iter().map(member).collect(),
         })
-    }
-
-    /// How far a share group is with each partition that it consumes.
-    pub async fn list_share_group_offsets(
-        &self,
-        group: &str,
-    ) -> Result<BTreeMap<TopicPartition, ShareGroupOffset>, AdminError> {
-        let asked = DescribeShareGroupOffsetsRequestGroup { group_id: group.into(), topics: None };
-        let request = DescribeShareGroupOffsetsRequest { groups: vec![asked] };
-        let (_, topics) = self
-            .of_coordinator(group, &request, |response| {
-                let Some(described) = response.groups.into_iter().next() else { return Ok(Vec::new()) };
-                for partition in described.topics.iter().flat_map(|topic| &topic.partitions) {
-                    Refusal::check(partition.error_code, partition.error_message.clone())?;
-                }
-                Refusal::check(described.error_code, described.error_message).map(|()| described.topics)
-            })
-            .await?;
-        let known = |number: i64| Some(number).filter(|number| *number >= 0);
-        let offsets = topics.iter().flat_map(|topic| {
-            topic.partitions.iter().map(|partition| {
-                let name = TopicPartition::new(&topic.topic_name, partition.partition_index);
-                let offset = ShareGroupOffset {
-                    start_offset: known(partition.start_offset),
-                    lag: known(partition.lag),
-                };
-                (name, offset)
-            })
-        });
-        Ok(offsets.collect())
-    }
-
-    /// Has a share group begin anew at these offsets. The group must have no members.
-    pub async fn alter_share_group_offsets(
-        &self,
-        group: &str,
-        offsets: &BTreeMap<TopicPartition, i64>,
-    ) -> Result<Outcomes<TopicPartition, ()>, AdminError> {
-        let topics = by_topic(offsets.iter().map(|(partition, offset)| (partition, *offset))).into_iter();
-        let topics = topics.map(|(name, partitions)| AlterShareGroupOffsetsRequestTopic {
-            topic_name: name.to_string().into(),
-            partitions: partitions
-                .into_iter()
-                .map(|(partition_index, start_offset)| AlterShareGroupOffsetsRequestPartition {
-                    partition_index,
-                    start_offset,
-                })
-                .collect(),
-        });
-        let request = AlterShareGroupOffsetsRequest { group_id: group.into(), topics: topics.collect() };
-        let (_, topics) = self
-            .of_coordinator(group, &request, |response| {
-                Refusal::check(response.error_code, response.error_message).map(|()| response.responses)
-            })
-            .await?;
-        let outcomes = topics.into_iter().flat_map(|topic| {
-            topic.partitions.into_iter().map(move |partition| {
-                let name = TopicPartition::new(&topic.topic_name, partition.partition_index);
-                (name, Refusal::check(partition.error_code, partition.error_message))
-            })
-        });
-        Ok(outcomes.collect())
     }
 
     /// Has a share group forget topics. The group must have no members.

@@ -4,6 +4,7 @@ use klamm_protocol::messages::{StreamsGroupDescribeRequest, streams_group_descri
 
 use super::assigned_groups::only;
 use super::{Admin, AdminError, NewTopic};
+use crate::erased::erased;
 use crate::{StreamsTasks, Subtopology};
 
 /// A Streams application as its group's coordinator knows it.
@@ -38,19 +39,24 @@ pub struct StreamsThread {
     pub tasks: StreamsTasks,
 }
 
-impl Admin {
-    /// Describes an application that uses `group.protocol=streams`.
-    pub async fn describe_streams_application(&self, id: &str) -> Result<StreamsApplication, AdminError> {
-        let (coordinator, group) = self.streams_group(id).await?;
-        let subtopologies = group.topology.and_then(|topology| topology.subtopologies);
-        Ok(StreamsApplication {
-            state: group.group_state.into_owned(),
-            coordinator,
-            subtopologies: subtopologies.into_iter().flatten().map(subtopology).collect(),
-            members: group.members.into_iter().map(thread).collect(),
-        })
+erased!(
+    /// Streams applications.
+    impl Admin {
+        /// Describes an application that uses `group.protocol=streams`.
+        pub async fn describe_streams_application(&self, id: &str) -> Result<StreamsApplication, AdminError> {
+            let (coordinator, group) = self.streams_group(id).await?;
+            let subtopologies = group.topology.and_then(|topology| topology.subtopologies);
+            Ok(StreamsApplication {
+                state: group.group_state.into_owned(),
+                coordinator,
+                subtopologies: subtopologies.into_iter().flatten().map(subtopology).collect(),
+                members: group.members.into_iter().map(thread).collect(),
+            })
+        }
     }
+);
 
+impl Admin {
     /// Returns the coordinator's id and its description of the group.
     pub(super) async fn streams_group(
         &self,

@@ -15,6 +15,7 @@ use klamm_protocol::{ErrorCode, Uuid};
 
 use super::{Admin, AdminError, Outcomes, Refusal, owned};
 use crate::cluster::{Topic, Topics};
+use crate::erased::erased;
 
 /// A topic to be created.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -58,68 +59,115 @@ pub struct NewPartitions {
     pub assignment: Option<Vec<Vec<i32>>>,
 }
 
-impl Admin {
-    /// All topics with their partitions, by name; Kafka's own only if asked for.
-    pub async fn list_topics(&self, include_internal: bool) -> Result<Vec<Arc<Topic>>, AdminError> {
-        let retriable = |error: &AdminError| error.is_retriable();
-        let metadata = self
-            .cluster
-            .retrying(self.cluster.api_deadline(), retriable, || async {
-                Ok(self.cluster.refresh(Topics::All, false).await?)
-            })
-            .await?;
-        let wanted = metadata.topics().filter(|topic| include_internal || !topic.is_internal);
-        let mut topics: Vec<Arc<Topic>> = wanted.cloned().collect();
-        topics.sort_by(|a, b| a.name.cmp(&b.name));
-        Ok(topics)
-    }
+erased!(
+    /// Topics.
+    impl Admin {
+        /// All topics with their partitions, by name; Kafka's own only if asked for.
+        pub async fn list_topics(&self, include_internal: bool) -> Result<Vec<Arc<Topic>>, AdminError> {
+            let retriable = |error: &AdminError| error.is_retriable();
+            let metadata = self
+                .cluster
+                .retrying(self.cluster.api_deadline(), retriable, || async {
+                    Ok(self.cluster.refresh(Topics::All, false).await?)
+                })
+                .await?;
+            let wanted = metadata.topics().filter(|topic| include_internal || !topic.is_internal);
+            let mut topics: Vec<Arc<Topic>> = wanted.cloned().collect();
+            topics.sort_by(|a, b| a.name.cmp(&b.name));
+            Ok(topics)
+        }
 
+        async fn describe_named(
+            &self,
+            names: &[Arc<str>],
+        ) -> Result<Outcomes<String, Arc<Topic>>, AdminError> {
+            let retriable = |error: &AdminError| error.is_retriable();
+            let metadata = self
+                .cluster
+                .retrying(self.cluster.api_deadline(), retriable, || async {
+                    // Asked for anew: what is known may be older than what was just created or deleted.
+                    Ok(self.cluster.fetch_topics(names).await?)
+                })
+                .await?;
+            let describe = |name: &Arc<str>| {
+                let code = metadata.topic_error(name).unwrap_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+                metadata.topic(name).cloned().ok_or(Refusal { code, message: None })
+            };
+            Ok(names.iter().map(|name| (name.to_string(), describe(name))).collect())
+        }
+
+        /// Creates topics; with `validate_only` the cluster only says whether it would.
+        pub async fn create_topics(
+            &self,
+            topics: &[NewTopic],
+            validate_only: bool,
+        ) -> Result<Outcomes<String, CreatedTopic>, AdminError> {
+            let request = CreateTopicsRequest {
+                topics: topics.iter().map(creatable).collect(),
+                timeout_ms: self.operation_timeout_ms(),
+                validate_only,
+            };
+            let response = self
+                .cluster
+                .call_controller(&request, |response| {
+                    first_code(response.topics.iter().map(|t| t.error_code))
+                })
+                .await?;
+            let results = response.topics.into_iter().map(|topic| {
+                let created = CreatedTopic {
+                    id: topic.topic_id,
+                    partitions: topic.num_partitions,
+                    replication_factor: topic.replication_factor,
+                };
+                let checked = Refusal::check(topic.error_code, topic.error_message).map(|()| created);
+                (topic.name.into_owned(), checked)
+            });
+            Ok(results.collect())
+        }
+
+        /// Adds partitions to topics.
+        pub async fn create_partitions(
+            &self,
+            topics: &BTreeMap<String, NewPartitions>,
+            validate_only: bool,
+        ) -> Result<Outcomes<String, ()>, AdminError> {
+            let topic = |(name, new): (&String, &NewPartitions)| CreatePartitionsTopic {
+                name: name.clone().into(),
+                count: new.total,
+                assignments: new.assignment.as_ref().map(|partitions| {
+                    partitions
+                        .iter()
+                        .map(|ids| CreatePartitionsAssignment { broker_ids: ids.clone() })
+                        .collect()
+                }),
+            };
+            let request = CreatePartitionsRequest {
+                topics: topics.iter().map(topic).collect(),
+                timeout_ms: self.operation_timeout_ms(),
+                validate_only,
+            };
+            let response = self
+                .cluster
+                .call_controller(&request, |response| {
+                    first_code(response.results.iter().map(|t| t.error_code))
+                })
+                .await?;
+            let results = response.results.into_iter();
+            Ok(results
+                .map(|r| (r.name.into_owned(), Refusal::check(r.error_code, r.error_message)))
+                .collect())
+        }
+    }
+);
+
+impl Admin {
     /// These topics with their partitions.
     pub async fn describe_topics<S: AsRef<str>>(
         &self,
         names: impl IntoIterator<Item = S>,
     ) -> Result<Outcomes<String, Arc<Topic>>, AdminError> {
         let names: Vec<Arc<str>> = names.into_iter().map(|name| Arc::from(name.as_ref())).collect();
-        let retriable = |error: &AdminError| error.is_retriable();
-        let metadata = self
-            .cluster
-            .retrying(self.cluster.api_deadline(), retriable, || async {
-                // Asked for anew: what is known may be older than what was just created or deleted.
-                Ok(self.cluster.fetch_topics(&names).await?)
-            })
-            .await?;
-        let describe = |name: &Arc<str>| {
-            let code = metadata.topic_error(name).unwrap_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
-            metadata.topic(name).cloned().ok_or(Refusal { code, message: None })
-        };
-        Ok(names.iter().map(|name| (name.to_string(), describe(name))).collect())
-    }
-
-    /// Creates topics; with `validate_only` the cluster only says whether it would.
-    pub async fn create_topics(
-        &self,
-        topics: &[NewTopic],
-        validate_only: bool,
-    ) -> Result<Outcomes<String, CreatedTopic>, AdminError> {
-        let request = CreateTopicsRequest {
-            topics: topics.iter().map(creatable).collect(),
-            timeout_ms: self.operation_timeout_ms(),
-            validate_only,
-        };
-        let response = self
-            .cluster
-            .call_controller(&request, |response| first_code(response.topics.iter().map(|t| t.error_code)))
-            .await?;
-        let results = response.topics.into_iter().map(|topic| {
-            let created = CreatedTopic {
-                id: topic.topic_id,
-                partitions: topic.num_partitions,
-                replication_factor: topic.replication_factor,
-            };
-            let checked = Refusal::check(topic.error_code, topic.error_message).map(|()| created);
-            (topic.name.into_owned(), checked)
-        });
-        Ok(results.collect())
+        self.describe_named(&names).await
     }
 
     /// Deletes topics with all their records.
@@ -143,32 +191,6 @@ impl Admin {
             (owned(topic.name).unwrap_or_default(), Refusal::check(topic.error_code, topic.error_message))
         });
         Ok(results.collect())
-    }
-
-    /// Adds partitions to topics.
-    pub async fn create_partitions(
-        &self,
-        topics: &BTreeMap<String, NewPartitions>,
-        validate_only: bool,
-    ) -> Result<Outcomes<String, ()>, AdminError> {
-        let topic = |(name, new): (&String, &NewPartitions)| CreatePartitionsTopic {
-            name: name.clone().into(),
-            count: new.total,
-            assignments: new.assignment.as_ref().map(|partitions| {
-                partitions.iter().map(|ids| CreatePartitionsAssignment { broker_ids: ids.clone() }).collect()
-            }),
-        };
-        let request = CreatePartitionsRequest {
-            topics: topics.iter().map(topic).collect(),
-            timeout_ms: self.operation_timeout_ms(),
-            validate_only,
-        };
-        let response = self
-            .cluster
-            .call_controller(&request, |response| first_code(response.results.iter().map(|t| t.error_code)))
-            .await?;
-        let results = response.results.into_iter();
-        Ok(results.map(|r| (r.name.into_owned(), Refusal::check(r.error_code, r.error_message))).collect())
     }
 }
 

@@ -10,6 +10,7 @@ use klamm_protocol::{ApiKey, ErrorCode};
 
 use super::{Admin, AdminError, Outcomes, Refusal};
 use crate::cluster::{CoordinatorType, Topics};
+use crate::erased::erased;
 use crate::{RequestError, TopicPartition};
 
 /// From these versions on the brokers sort out transactions by age, and by a regular expression.
@@ -78,28 +79,179 @@ pub struct OpenTransaction {
     pub coordinator_epoch: i32,
 }
 
-impl Admin {
-    /// The transactional ids that all brokers coordinate, by name.
-    pub async fn list_transactions(
-        &self,
-        filter: &TransactionFilter,
-    ) -> Result<Vec<TransactionListing>, AdminError> {
-        let request = ListTransactionsRequest {
-            state_filters: filter.states.iter().map(|state| state.as_str().into()).collect(),
-            producer_id_filters: filter.producer_ids.clone(),
-            duration_filter: filter.longer_than_ms.unwrap_or(-1),
-            transactional_id_pattern: filter.pattern.as_deref().map(Into::into),
-        };
-        let mut listed = Vec::new();
-        // The addresses of the brokers.
-        self.cluster.refresh(Topics::None, false).await?;
-        for node in self.describe_cluster(false).await?.brokers {
-            listed.extend(self.list_at(node.broker.id, &request).await?);
+erased!(
+    /// Transactions of all producers.
+    impl Admin {
+        /// The transactional ids that all brokers coordinate, by name.
+        pub async fn list_transactions(
+            &self,
+            filter: &TransactionFilter,
+        ) -> Result<Vec<TransactionListing>, AdminError> {
+            let request = ListTransactionsRequest {
+                state_filters: filter.states.iter().map(|state| state.as_str().into()).collect(),
+                producer_id_filters: filter.producer_ids.clone(),
+                duration_filter: filter.longer_than_ms.unwrap_or(-1),
+                transactional_id_pattern: filter.pattern.as_deref().map(Into::into),
+            };
+            let mut listed = Vec::new();
+            // The addresses of the brokers.
+            self.cluster.refresh(Topics::None, false).await?;
+            for node in self.describe_cluster(false).await?.brokers {
+                listed.extend(self.list_at(node.broker.id, &request).await?);
+            }
+            listed.sort_by(|one, other| one.transactional_id.cmp(&other.transactional_id));
+            Ok(listed)
         }
-        listed.sort_by(|one, other| one.transactional_id.cmp(&other.transactional_id));
-        Ok(listed)
-    }
 
+        /// Describes a transactional id.
+        pub async fn describe_transaction(
+            &self,
+            transactional_id: &str,
+        ) -> Result<TransactionDescription, AdminError> {
+            let request = DescribeTransactionsRequest { transactional_ids: vec![transactional_id.into()] };
+            let cluster = &self.cluster;
+            cluster
+                .retrying(cluster.api_deadline(), AdminError::is_retriable, || async {
+                    let coordinator =
+                        cluster.coordinator_of(CoordinatorType::Transaction, transactional_id).await?;
+                    let connection = cluster.broker(coordinator).await.map_err(RequestError::from)?;
+                    let response = connection.call(&request).await?;
+                    let state = response.transaction_states.into_iter().next().unwrap_or_default();
+                    let refused = |refusal| {
+                        AdminError::refused(format!("transactional id `{transactional_id}`"), refusal)
+                    };
+                    Refusal::check(state.error_code, None::<&str>).map_err(refused)?;
+                    let partitions = state.topics.iter().flat_map(|topic| {
+                        topic.partitions.iter().map(|index| TopicPartition::new(&topic.topic, *index))
+                    });
+                    Ok(TransactionDescription {
+                        transactional_id: transactional_id.to_owned(),
+                        coordinator,
+                        producer_id: state.producer_id,
+                        producer_epoch: state.producer_epoch,
+                        timeout_ms: state.transaction_timeout_ms,
+                        start_ms: Some(state.transaction_start_time_ms).filter(|ms| *ms >= 0),
+                        partitions: partitions.collect(),
+                        state: state.transaction_state.into_owned(),
+                    })
+                })
+                .await
+        }
+
+        /// Fences the producer of a transactional id. Its open transaction is aborted on all partitions
+        /// when this returns.
+        pub async fn fence_producer(&self, transactional_id: &str) -> Result<(), AdminError> {
+            let request = InitProducerIdRequest {
+                transactional_id: Some(transactional_id.into()),
+                transaction_timeout_ms: self
+                    .describe_transaction(transactional_id)
+                    .await?
+                    .timeout_ms
+                    .min(FENCE_TIMEOUT_MS_MAX),
+                ..InitProducerIdRequest::default()
+            };
+            let cluster = &self.cluster;
+            cluster
+                .retrying(cluster.api_deadline(), AdminError::is_retriable, || async {
+                    let coordinator =
+                        cluster.coordinator_of(CoordinatorType::Transaction, transactional_id).await?;
+                    let connection = cluster.broker(coordinator).await.map_err(RequestError::from)?;
+                    Refusal::check(connection.call(&request).await?.error_code, None::<&str>).map_err(
+                        |refusal| {
+                            AdminError::refused(format!("transactional id `{transactional_id}`"), refusal)
+                        },
+                    )
+                })
+                .await
+        }
+
+        /// Aborts open transactions on their partitions, without their coordinator: for those that it does
+        /// not know any more.
+        pub async fn abort_transactions(
+            &self,
+            transactions: &[OpenTransaction],
+        ) -> Result<Outcomes<TopicPartition, ()>, AdminError> {
+            let by_partition: BTreeMap<_, _> =
+                transactions.iter().map(|it| (it.partition.clone(), it)).collect();
+            self.ask_leaders(by_partition.keys().cloned().collect(), |cluster, leader, partitions| {
+                let markers =
+                    partitions.iter().filter_map(|partition| by_partition.get(partition)).map(|open| {
+                        let topic = WritableTxnMarkerTopic {
+                            name: open.partition.topic.to_string().into(),
+                            partition_indexes: vec![open.partition.partition],
+                        };
+                        WritableTxnMarker {
+                            producer_id: open.producer_id,
+                            producer_epoch: open.producer_epoch,
+                            transaction_result: false,
+                            topics: vec![topic],
+                            // That of a producer's first transaction is 0.
+                            coordinator_epoch: open.coordinator_epoch.max(0),
+                            transaction_version: 0,
+                        }
+                    });
+                let request = WriteTxnMarkersRequest { markers: markers.collect() };
+                async move {
+                    let connection = cluster.broker(leader).await.map_err(RequestError::from)?;
+                    let response = connection.call(&request).await?;
+                    let topics = response.markers.into_iter().flat_map(|marker| marker.topics);
+                    let results = topics.flat_map(|topic| {
+                        topic.partitions.into_iter().map(move |result| {
+                            let partition = TopicPartition::new(&topic.name, result.partition_index);
+                            (partition, Refusal::check(result.error_code, None::<&str>))
+                        })
+                    });
+                    Ok(results.collect())
+                }
+            })
+            .await
+        }
+
+        /// Open transactions that their coordinator does not know: they hold up readers of committed records
+        /// for ever. Only those whose last record is older than `longer_than_ms` count, since a transaction
+        /// may just have begun.
+        pub async fn find_hanging_transactions(
+            &self,
+            partitions: &[TopicPartition],
+            longer_than_ms: i64,
+            now_ms: i64,
+        ) -> Result<Vec<OpenTransaction>, AdminError> {
+            let mut open = Vec::new();
+            for (partition, producers) in self.describe_producers(partitions).await? {
+                let producers =
+                    producers.map_err(|refusal| AdminError::refused(partition.to_string(), refusal))?;
+                let old = producers.into_iter().filter(|producer| {
+                    producer.current_transaction_start_offset.is_some()
+                        && now_ms - producer.last_timestamp_ms > longer_than_ms
+                });
+                open.extend(old.map(|producer| OpenTransaction {
+                    partition: partition.clone(),
+                    producer_id: producer.producer_id,
+                    producer_epoch: producer.producer_epoch as i16,
+                    coordinator_epoch: producer.coordinator_epoch,
+                }));
+            }
+            if open.is_empty() {
+                return Ok(open);
+            }
+            let producer_ids = open.iter().map(|transaction| transaction.producer_id).collect();
+            let filter = TransactionFilter { producer_ids, ..TransactionFilter::default() };
+            let mut known = Vec::new();
+            for listed in self.list_transactions(&filter).await? {
+                match self.describe_transaction(&listed.transactional_id).await {
+                    Ok(described) => known.push(described),
+                    Err(AdminError::Refused { refusal, .. })
+                        if refusal.code == ErrorCode::TRANSACTIONAL_ID_NOT_FOUND => {}
+                    Err(error) => return Err(error),
+                }
+            }
+            open.retain(|transaction| !known.iter().any(|it| covers(it, transaction)));
+            Ok(open)
+        }
+    }
+);
+
+impl Admin {
     async fn list_at(
         &self,
         node: i32,
@@ -137,147 +289,6 @@ impl Admin {
                     .collect())
             })
             .await
-    }
-
-    /// Describes a transactional id.
-    pub async fn describe_transaction(
-        &self,
-        transactional_id: &str,
-    ) -> Result<TransactionDescription, AdminError> {
-        let request = DescribeTransactionsRequest { transactional_ids: vec![transactional_id.into()] };
-        let cluster = &self.cluster;
-        cluster
-            .retrying(cluster.api_deadline(), AdminError::is_retriable, || async {
-                let coordinator =
-                    cluster.coordinator_of(CoordinatorType::Transaction, transactional_id).await?;
-                let connection = cluster.broker(coordinator).await.map_err(RequestError::from)?;
-                let response = connection.call(&request).await?;
-                let state = response.transaction_states.into_iter().next().unwrap_or_default();
-                let refused =
-                    |refusal| AdminError::refused(format!("transactional id `{transactional_id}`"), refusal);
-                Refusal::check(state.error_code, None::<&str>).map_err(refused)?;
-                let partitions = state.topics.iter().flat_map(|topic| {
-                    topic.partitions.iter().map(|index| TopicPartition::new(&topic.topic, *index))
-                });
-                Ok(TransactionDescription {
-                    transactional_id: transactional_id.to_owned(),
-                    coordinator,
-                    producer_id: state.producer_id,
-                    producer_epoch: state.producer_epoch,
-                    timeout_ms: state.transaction_timeout_ms,
-                    start_ms: Some(state.transaction_start_time_ms).filter(|ms| *ms >= 0),
-                    partitions: partitions.collect(),
-                    state: state.transaction_state.into_owned(),
-                })
-            })
-            .await
-    }
-
-    /// Fences the producer of a transactional id. Its open transaction is aborted on all partitions
-    /// when this returns.
-    pub async fn fence_producer(&self, transactional_id: &str) -> Result<(), AdminError> {
-        let request = InitProducerIdRequest {
-            transactional_id: Some(transactional_id.into()),
-            transaction_timeout_ms: self
-                .describe_transaction(transactional_id)
-                .await?
-                .timeout_ms
-                .min(FENCE_TIMEOUT_MS_MAX),
-            ..InitProducerIdRequest::default()
-        };
-        let cluster = &self.cluster;
-        cluster
-            .retrying(cluster.api_deadline(), AdminError::is_retriable, || async {
-                let coordinator =
-                    cluster.coordinator_of(CoordinatorType::Transaction, transactional_id).await?;
-                let connection = cluster.broker(coordinator).await.map_err(RequestError::from)?;
-                Refusal::check(connection.call(&request).await?.error_code, None::<&str>).map_err(|refusal| {
-                    AdminError::refused(format!("transactional id `{transactional_id}`"), refusal)
-                })
-            })
-            .await
-    }
-
-    /// Aborts open transactions on their partitions, without their coordinator: for those that it does not
-    /// know any more.
-    pub async fn abort_transactions(
-        &self,
-        transactions: &[OpenTransaction],
-    ) -> Result<Outcomes<TopicPartition, ()>, AdminError> {
-        let by_partition: BTreeMap<_, _> = transactions.iter().map(|it| (it.partition.clone(), it)).collect();
-        self.ask_leaders(by_partition.keys().cloned().collect(), |cluster, leader, partitions| {
-            let markers = partitions.iter().filter_map(|partition| by_partition.get(partition)).map(|open| {
-                let topic = WritableTxnMarkerTopic {
-                    name: open.partition.topic.to_string().into(),
-                    partition_indexes: vec![open.partition.partition],
-                };
-                WritableTxnMarker {
-                    producer_id: open.producer_id,
-                    producer_epoch: open.producer_epoch,
-                    transaction_result: false,
-                    topics: vec![topic],
-                    // That of a producer's first transaction is 0.
-                    coordinator_epoch: open.coordinator_epoch.max(0),
-                    transaction_version: 0,
-                }
-            });
-            let request = WriteTxnMarkersRequest { markers: markers.collect() };
-            async move {
-                let connection = cluster.broker(leader).await.map_err(RequestError::from)?;
-                let response = connection.call(&request).await?;
-                let topics = response.markers.into_iter().flat_map(|marker| marker.topics);
-                let results = topics.flat_map(|topic| {
-                    topic.partitions.into_iter().map(move |result| {
-                        let partition = TopicPartition::new(&topic.name, result.partition_index);
-                        (partition, Refusal::check(result.error_code, None::<&str>))
-                    })
-                });
-                Ok(results.collect())
-            }
-        })
-        .await
-    }
-
-    /// Open transactions that their coordinator does not know: they hold up readers of committed records for
-    /// ever. Only those whose last record is older than `longer_than_ms` count, since a transaction may just
-    /// have begun.
-    pub async fn find_hanging_transactions(
-        &self,
-        partitions: &[TopicPartition],
-        longer_than_ms: i64,
-        now_ms: i64,
-    ) -> Result<Vec<OpenTransaction>, AdminError> {
-        let mut open = Vec::new();
-        for (partition, producers) in self.describe_producers(partitions).await? {
-            let producers =
-                producers.map_err(|refusal| AdminError::refused(partition.to_string(), refusal))?;
-            let old = producers.into_iter().filter(|producer| {
-                producer.current_transaction_start_offset.is_some()
-                    && now_ms - producer.last_timestamp_ms > longer_than_ms
-            });
-            open.extend(old.map(|producer| OpenTransaction {
-                partition: partition.clone(),
-                producer_id: producer.producer_id,
-                producer_epoch: producer.producer_epoch as i16,
-                coordinator_epoch: producer.coordinator_epoch,
-            }));
-        }
-        if open.is_empty() {
-            return Ok(open);
-        }
-        let producer_ids = open.iter().map(|transaction| transaction.producer_id).collect();
-        let filter = TransactionFilter { producer_ids, ..TransactionFilter::default() };
-        let mut known = Vec::new();
-        for listed in self.list_transactions(&filter).await? {
-            match self.describe_transaction(&listed.transactional_id).await {
-                Ok(described) => known.push(described),
-                Err(AdminError::Refused { refusal, .. })
-                    if refusal.code == ErrorCode::TRANSACTIONAL_ID_NOT_FOUND => {}
-                Err(error) => return Err(error),
-            }
-        }
-        open.retain(|transaction| !known.iter().any(|it| covers(it, transaction)));
-        Ok(open)
     }
 }
 

@@ -13,6 +13,7 @@ use klamm_security::sasl::scram::{ITERATIONS_MAX, ITERATIONS_MIN, salted_passwor
 use ring::rand::{SecureRandom, SystemRandom};
 
 use super::{Admin, AdminError, Refusal, ScramMechanism, first_error};
+use crate::erased::erased;
 
 /// How a user's password is stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,57 +24,67 @@ pub struct ScramCredentialInfo {
     pub iterations: u32,
 }
 
-impl Admin {
-    /// Returns the credentials of these users, or of all if none is named. Unknown users are left out.
-    pub async fn describe_user_scram_credentials(
-        &self,
-        users: &[&str],
-    ) -> Result<BTreeMap<String, Vec<ScramCredentialInfo>>, AdminError> {
-        let names = users.iter().map(|user| UserName { name: user.to_string().into() });
-        let request = DescribeUserScramCredentialsRequest { users: Some(names.collect()) };
-        let response = self.cluster.call_any(&request).await?;
-        AdminError::check("the users", response.error_code, response.error_message.as_deref())?;
-        let found = response.results.into_iter().filter(|it| it.error_code != ErrorCode::RESOURCE_NOT_FOUND);
-        let users = found.map(|result| {
-            AdminError::check(&subject(&result.user), result.error_code, result.error_message.as_deref())?;
-            let infos = result.credential_infos.iter().filter_map(|info| {
-                let mechanism = ScramMechanism::from_code(info.mechanism)?;
-                Some(ScramCredentialInfo { mechanism, iterations: info.iterations.unsigned_abs() })
+erased!(
+    /// SCRAM credentials.
+    impl Admin {
+        /// Returns the credentials of these users, or of all if none is named. Unknown users are left out.
+        pub async fn describe_user_scram_credentials(
+            &self,
+            users: &[&str],
+        ) -> Result<BTreeMap<String, Vec<ScramCredentialInfo>>, AdminError> {
+            let names = users.iter().map(|user| UserName { name: user.to_string().into() });
+            let request = DescribeUserScramCredentialsRequest { users: Some(names.collect()) };
+            let response = self.cluster.call_any(&request).await?;
+            AdminError::check("the users", response.error_code, response.error_message.as_deref())?;
+            let found =
+                response.results.into_iter().filter(|it| it.error_code != ErrorCode::RESOURCE_NOT_FOUND);
+            let users = found.map(|result| {
+                AdminError::check(
+                    &subject(&result.user),
+                    result.error_code,
+                    result.error_message.as_deref(),
+                )?;
+                let infos = result.credential_infos.iter().filter_map(|info| {
+                    let mechanism = ScramMechanism::from_code(info.mechanism)?;
+                    Some(ScramCredentialInfo { mechanism, iterations: info.iterations.unsigned_abs() })
+                });
+                Ok((result.user.to_string(), infos.collect()))
             });
-            Ok((result.user.to_string(), infos.collect()))
-        });
-        users.collect()
-    }
+            users.collect()
+        }
 
-    /// Sets a user's password for one mechanism, and creates the user if need be.
-    pub async fn set_user_scram_credential(
-        &self,
-        user: &str,
-        info: ScramCredentialInfo,
-        password: &str,
-    ) -> Result<(), AdminError> {
-        let upsertion = upsertion(user, info, password).map_err(|message| {
-            let refusal = Refusal { code: ErrorCode::UNACCEPTABLE_CREDENTIAL, message: Some(message) };
-            AdminError::refused(subject(user), refusal)
-        })?;
-        self.alter_user(AlterUserScramCredentialsRequest {
-            upsertions: vec![upsertion],
-            deletions: Vec::new(),
-        })
-        .await
-    }
+        /// Sets a user's password for one mechanism, and creates the user if need be.
+        pub async fn set_user_scram_credential(
+            &self,
+            user: &str,
+            info: ScramCredentialInfo,
+            password: &str,
+        ) -> Result<(), AdminError> {
+            let upsertion = upsertion(user, info, password).map_err(|message| {
+                let refusal = Refusal { code: ErrorCode::UNACCEPTABLE_CREDENTIAL, message: Some(message) };
+                AdminError::refused(subject(user), refusal)
+            })?;
+            self.alter_user(AlterUserScramCredentialsRequest {
+                upsertions: vec![upsertion],
+                deletions: Vec::new(),
+            })
+            .await
+        }
 
-    /// Deletes a user's password for one mechanism. Connections that are logged in stay open.
-    pub async fn delete_user_scram_credential(
-        &self,
-        user: &str,
-        mechanism: ScramMechanism,
-    ) -> Result<(), AdminError> {
-        let deletions =
-            vec![ScramCredentialDeletion { name: user.to_owned().into(), mechanism: mechanism.code() }];
-        self.alter_user(AlterUserScramCredentialsRequest { deletions, upsertions: Vec::new() }).await
+        /// Deletes a user's password for one mechanism. Connections that are logged in stay open.
+        pub async fn delete_user_scram_credential(
+            &self,
+            user: &str,
+            mechanism: ScramMechanism,
+        ) -> Result<(), AdminError> {
+            let deletions =
+                vec![ScramCredentialDeletion { name: user.to_owned().into(), mechanism: mechanism.code() }];
+            self.alter_user(AlterUserScramCredentialsRequest { deletions, upsertions: Vec::new() }).await
+        }
     }
+);
 
+impl Admin {
     async fn alter_user(&self, request: AlterUserScramCredentialsRequest<'static>) -> Result<(), AdminError> {
         let call = self
             .cluster

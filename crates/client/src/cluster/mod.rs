@@ -26,6 +26,7 @@ use crate::backoff::Backoff;
 use crate::clock::now_ms;
 use crate::config::ClientConfig;
 use crate::connection::{Connection, SecurityCache};
+use crate::erased::erased;
 use crate::error::{BrokerName, ConnectError, RequestError};
 
 /// Which topics to ask about.
@@ -126,11 +127,6 @@ impl Cluster {
         self.connect_to(NodeKey::Coordinator(id), id).await
     }
 
-    /// A new connection to a broker that nobody else uses.
-    pub(crate) async fn dedicated(&self, id: i32) -> Result<Connection, ConnectError> {
-        Connection::open(&*self.network, self.name_of(id)?, &self.config, &self.security).await
-    }
-
     async fn connect_to(&self, key: NodeKey, id: i32) -> Result<Connection, ConnectError> {
         self.connect(key, self.name_of(id)?).await
     }
@@ -139,16 +135,6 @@ impl Cluster {
         let metadata = self.metadata();
         let broker = metadata.brokers.get(&id).ok_or(ConnectError::UnknownBroker { id })?;
         Ok(BrokerName { id: Some(id), host: Arc::from(broker.host.as_str()), port: broker.port })
-    }
-
-    /// A connection to any broker: known ones first, then the bootstrap servers.
-    pub(crate) async fn any_broker(&self) -> Result<Connection, ConnectError> {
-        let candidates = self.candidates();
-        let start = self.next_start.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-        if let Some(connection) = self.open_connection(&candidates, start) {
-            return Ok(connection);
-        }
-        self.first_of(in_turn(candidates, start)).await
     }
 
     fn candidates(&self) -> Vec<(NodeKey, BrokerName)> {
@@ -172,41 +158,6 @@ impl Cluster {
             let slot = slots.get(key)?.try_lock().ok()?;
             slot.connection.as_ref().filter(|c| !c.is_closed() && c.broker() == name).cloned()
         })
-    }
-
-    async fn connect(&self, key: NodeKey, name: BrokerName) -> Result<Connection, ConnectError> {
-        let slot = Arc::clone(self.slots.lock().entry(key).or_insert_with(|| {
-            Arc::new(tokio::sync::Mutex::new(Slot {
-                connection: None,
-                backoff: Backoff::new(self.config.reconnect_backoff_ms, self.config.reconnect_backoff_max_ms),
-                not_before: Instant::now(),
-                is_refused: false,
-            }))
-        }));
-        let mut slot = slot.lock().await;
-        let usable = slot.connection.as_ref().filter(|c| !c.is_closed() && *c.broker() == name);
-        if let Some(connection) = usable {
-            return Ok(connection.clone());
-        }
-        tokio::time::sleep_until(slot.not_before).await;
-        match Connection::open(&*self.network, name, &self.config, &self.security).await {
-            Ok(connection) => {
-                slot.backoff.reset();
-                slot.is_refused = false;
-                slot.connection = Some(connection.clone());
-                Ok(connection)
-            }
-            Err(error) => {
-                slot.not_before = Instant::now() + slot.backoff.next();
-                slot.connection = None;
-                // A running client retries in the background, where no caller sees the error.
-                let was_refused = std::mem::replace(&mut slot.is_refused, error.is_authentication());
-                if slot.is_refused && !was_refused && self.metadata().generation > 0 {
-                    tracing::warn!("{error}");
-                }
-                Err(error)
-            }
-        }
     }
 
     /// Fetches metadata. Calls at the same time share one request where it serves them all.
@@ -235,22 +186,6 @@ impl Cluster {
         self.fetch(Topics::Named(names), false).await
     }
 
-    async fn fetch(&self, topics: Topics<'_>, auto_create: bool) -> Result<Arc<Metadata>, RequestError> {
-        let connection = self.any_broker().await?;
-        if self.config.asks_controllers() && topics == Topics::None {
-            return self.fetch_controllers(&connection).await;
-        }
-        let request = metadata_request(topics, auto_create);
-        let response = connection.call(&request).await?;
-        if response.error_code.is_error() {
-            let (broker, code) = (connection.broker().clone(), response.error_code);
-            return Err(RequestError::Refused { broker, api: ApiKey::Metadata, code });
-        }
-        let next = Arc::new(self.metadata().updated(&response, topics == Topics::All, now_ms()));
-        self.metadata.store(Arc::clone(&next));
-        Ok(next)
-    }
-
     /// Takes over a leader that a broker has named in its answer.
     pub(crate) fn note_leader(&self, topic: &str, partition: i32, leader: i32, epoch: i32) -> bool {
         match self.metadata().with_leader(topic, partition, leader, epoch) {
@@ -276,35 +211,6 @@ impl Cluster {
     pub(crate) async fn coordinator_of(&self, kind: CoordinatorType, key: &str) -> Result<i32, RequestError> {
         let (broker, found) = self.find_coordinator(kind, key).await?;
         found.map_err(|(code, _)| RequestError::Refused { broker, api: ApiKey::FindCoordinator, code })
-    }
-
-    /// The same with what the asked broker says where there is none.
-    pub(crate) async fn find_coordinator(
-        &self,
-        kind: CoordinatorType,
-        key: &str,
-    ) -> Result<(BrokerName, Result<i32, (ErrorCode, Option<String>)>), RequestError> {
-        let connection = self.any_broker().await?;
-        let batched = connection.version_of(ApiKey::FindCoordinator)? >= 4;
-        let request = FindCoordinatorRequest {
-            key: if batched { "".into() } else { key.into() },
-            key_type: kind as i8,
-            coordinator_keys: if batched { vec![key.into()] } else { Vec::new() },
-        };
-        let response = connection.call(&request).await?;
-        let named = response.coordinators.into_iter().next();
-        let (code, node, message) = match named {
-            Some(named) => (named.error_code, named.node_id, named.error_message),
-            None => (response.error_code, response.node_id, response.error_message),
-        };
-        let broker = connection.broker().clone();
-        if code.is_error() {
-            return Ok((broker, Err((code, message.map(|message| message.into_owned())))));
-        }
-        if !self.metadata().brokers.contains_key(&node) {
-            self.refresh(Topics::None, false).await?;
-        }
-        Ok((broker, Ok(node)))
     }
 
     /// Repeats an attempt until it succeeds, fails for good, or the deadline has come.
@@ -368,6 +274,109 @@ impl Cluster {
         .await
     }
 }
+
+erased!(
+    /// The lookups that nearly every call reaches.
+    impl Cluster {
+        /// A new connection to a broker that nobody else uses.
+        pub(crate) async fn dedicated(&self, id: i32) -> Result<Connection, ConnectError> {
+            Connection::open(&*self.network, self.name_of(id)?, &self.config, &self.security).await
+        }
+
+        /// A connection to any broker: known ones first, then the bootstrap servers.
+        pub(crate) async fn any_broker(&self) -> Result<Connection, ConnectError> {
+            let candidates = self.candidates();
+            let start = self.next_start.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+            if let Some(connection) = self.open_connection(&candidates, start) {
+                return Ok(connection);
+            }
+            self.first_of(in_turn(candidates, start)).await
+        }
+
+        async fn connect(&self, key: NodeKey, name: BrokerName) -> Result<Connection, ConnectError> {
+            let slot = Arc::clone(self.slots.lock().entry(key).or_insert_with(|| {
+                Arc::new(tokio::sync::Mutex::new(Slot {
+                    connection: None,
+                    backoff: Backoff::new(
+                        self.config.reconnect_backoff_ms,
+                        self.config.reconnect_backoff_max_ms,
+                    ),
+                    not_before: Instant::now(),
+                    is_refused: false,
+                }))
+            }));
+            let mut slot = slot.lock().await;
+            let usable = slot.connection.as_ref().filter(|c| !c.is_closed() && *c.broker() == name);
+            if let Some(connection) = usable {
+                return Ok(connection.clone());
+            }
+            tokio::time::sleep_until(slot.not_before).await;
+            match Connection::open(&*self.network, name, &self.config, &self.security).await {
+                Ok(connection) => {
+                    slot.backoff.reset();
+                    slot.is_refused = false;
+                    slot.connection = Some(connection.clone());
+                    Ok(connection)
+                }
+                Err(error) => {
+                    slot.not_before = Instant::now() + slot.backoff.next();
+                    slot.connection = None;
+                    // A running client retries in the background, where no caller sees the error.
+                    let was_refused = std::mem::replace(&mut slot.is_refused, error.is_authentication());
+                    if slot.is_refused && !was_refused && self.metadata().generation > 0 {
+                        tracing::warn!("{error}");
+                    }
+                    Err(error)
+                }
+            }
+        }
+
+        async fn fetch(&self, topics: Topics<'_>, auto_create: bool) -> Result<Arc<Metadata>, RequestError> {
+            let connection = self.any_broker().await?;
+            if self.config.asks_controllers() && topics == Topics::None {
+                return self.fetch_controllers(&connection).await;
+            }
+            let request = metadata_request(topics, auto_create);
+            let response = connection.call(&request).await?;
+            if response.error_code.is_error() {
+                let (broker, code) = (connection.broker().clone(), response.error_code);
+                return Err(RequestError::Refused { broker, api: ApiKey::Metadata, code });
+            }
+            let next = Arc::new(self.metadata().updated(&response, topics == Topics::All, now_ms()));
+            self.metadata.store(Arc::clone(&next));
+            Ok(next)
+        }
+
+        /// The same with what the asked broker says where there is none.
+        pub(crate) async fn find_coordinator(
+            &self,
+            kind: CoordinatorType,
+            key: &str,
+        ) -> Result<(BrokerName, Result<i32, (ErrorCode, Option<String>)>), RequestError> {
+            let connection = self.any_broker().await?;
+            let batched = connection.version_of(ApiKey::FindCoordinator)? >= 4;
+            let request = FindCoordinatorRequest {
+                key: if batched { "".into() } else { key.into() },
+                key_type: kind as i8,
+                coordinator_keys: if batched { vec![key.into()] } else { Vec::new() },
+            };
+            let response = connection.call(&request).await?;
+            let named = response.coordinators.into_iter().next();
+            let (code, node, message) = match named {
+                Some(named) => (named.error_code, named.node_id, named.error_message),
+                None => (response.error_code, response.node_id, response.error_message),
+            };
+            let broker = connection.broker().clone();
+            if code.is_error() {
+                return Ok((broker, Err((code, message.map(|message| message.into_owned())))));
+            }
+            if !self.metadata().brokers.contains_key(&node) {
+                self.refresh(Topics::None, false).await?;
+            }
+            Ok((broker, Ok(node)))
+        }
+    }
+);
 
 /// Turns among the known brokers, which come first; the bootstrap servers stay behind them.
 fn in_turn(mut candidates: Vec<(NodeKey, BrokerName)>, start: usize) -> Vec<(NodeKey, BrokerName)> {

@@ -25,6 +25,7 @@ use super::phase::Phase;
 use super::sequence::ProducerIdentity;
 use super::{Producer, Shared};
 use crate::cluster::CoordinatorType;
+use crate::erased::erased;
 use crate::topic_partition::by_topic;
 use crate::{GroupMetadata, GroupOffset, RequestError, TopicPartition};
 
@@ -145,18 +146,94 @@ impl From<CallError> for TransactionError {
     }
 }
 
-impl Producer {
-    /// Takes the `transactional.id` over: whoever had it is fenced, and its open transaction is aborted. To
-    /// be called once, before the first transaction.
-    pub async fn init_transactions(&self) -> Result<(), TransactionError> {
-        let transactions = self.shared.transactions()?;
-        let _turn = transactions.turn.lock().await;
-        self.shared.expect("init_transactions", |phase| *phase == Phase::Uninitialized)?;
-        let identity = self.shared.init_producer_id(None).await?;
-        self.shared.begin_epoch(identity);
-        Ok(())
-    }
+erased!(
+    /// The calls of a transaction that wait for the cluster.
+    impl Producer {
+        /// Takes the `transactional.id` over: whoever had it is fenced, and its open transaction is aborted.
+        /// To be called once, before the first transaction.
+        pub async fn init_transactions(&self) -> Result<(), TransactionError> {
+            let transactions = self.shared.transactions()?;
+            let _turn = transactions.turn.lock().await;
+            self.shared.expect("init_transactions", |phase| *phase == Phase::Uninitialized)?;
+            let identity = self.shared.init_producer_id(None).await?;
+            self.shared.begin_epoch(identity);
+            Ok(())
+        }
 
+        /// Commits a group's offsets as part of the transaction: each is that of the record to be read next.
+        /// `group` is what [`Consumer::group_metadata`](crate::Consumer::group_metadata) says, so that a
+        /// consumer that has lost its partitions commits nothing.
+        pub async fn send_offsets_to_transaction(
+            &self,
+            offsets: &BTreeMap<TopicPartition, GroupOffset>,
+            group: &GroupMetadata,
+        ) -> Result<(), TransactionError> {
+            let transactions = self.shared.transactions()?;
+            let _turn = transactions.turn.lock().await;
+            self.shared.expect_open("send_offsets_to_transaction")?;
+            if offsets.is_empty() {
+                return Ok(());
+            }
+            self.shared.note_use();
+            let sent = self.shared.commit_offsets(offsets, group).await;
+            sent.inspect_err(|error| self.shared.accumulator.lock().fail_transaction(&error.to_string()))
+        }
+
+        /// Waits for all records and commits the transaction. After [`TransactionError::Request`] it is open
+        /// whether the transaction is committed: call it again.
+        pub async fn commit_transaction(&self) -> Result<(), TransactionError> {
+            let transactions = self.shared.transactions()?;
+            let _turn = transactions.turn.lock().await;
+            while self.shared.phase() != (Phase::Ending { is_commit: true }) {
+                self.shared.expect_open("commit_transaction")?;
+                self.flush().await;
+                // Another task may have sent more records meanwhile. They belong to this transaction.
+                let mut accumulator = self.shared.accumulator.lock();
+                match accumulator.phase() {
+                    Some(Phase::Open { is_used: false }) => {
+                        accumulator.set_phase(Phase::Ready);
+                        return Ok(());
+                    }
+                    Some(Phase::Open { .. }) if accumulator.is_flushed(u64::MAX) => {
+                        accumulator.set_phase(Phase::Ending { is_commit: true });
+                    }
+                    _ => {}
+                }
+            }
+            let reason = match self.shared.end_transaction(true).await {
+                Err(TransactionError::MustAbort { reason }) => reason,
+                Err(TransactionError::Refused { code: ErrorCode::INVALID_TXN_STATE }) => {
+                    "the coordinator has aborted it, as it does after transaction.timeout.ms".to_owned()
+                }
+                ended => return ended,
+            };
+            self.shared.set_phase(Phase::Failed { reason: reason.clone() });
+            Err(TransactionError::MustAbort { reason })
+        }
+
+        /// Aborts the transaction. Records that were not sent yet never are; readers of committed records see
+        /// none of the others.
+        pub async fn abort_transaction(&self) -> Result<(), TransactionError> {
+            let transactions = self.shared.transactions()?;
+            let _turn = transactions.turn.lock().await;
+            let is_unused = self.shared.phase() == (Phase::Open { is_used: false });
+            if is_unused {
+                return self.shared.finish();
+            }
+            let may_abort = |phase: &Phase| {
+                matches!(
+                    phase,
+                    Phase::Open { .. } | Phase::Failed { .. } | Phase::Ending { is_commit: false }
+                )
+            };
+            self.shared.change("abort_transaction", may_abort, Phase::Ending { is_commit: false })?;
+            self.flush().await;
+            self.shared.end_transaction(false).await
+        }
+    }
+);
+
+impl Producer {
     /// Begins a transaction. All records are sent in it until it is committed or aborted.
     pub fn begin_transaction(&self) -> Result<(), TransactionError> {
         self.shared.transactions()?;
@@ -165,74 +242,6 @@ impl Producer {
             |phase| *phase == Phase::Ready,
             Phase::Open { is_used: false },
         )
-    }
-
-    /// Commits a group's offsets as part of the transaction: each is that of the record to be read next.
-    /// `group` is what [`Consumer::group_metadata`](crate::Consumer::group_metadata) says, so that a consumer
-    /// that has lost its partitions commits nothing.
-    pub async fn send_offsets_to_transaction(
-        &self,
-        offsets: &BTreeMap<TopicPartition, GroupOffset>,
-        group: &GroupMetadata,
-    ) -> Result<(), TransactionError> {
-        let transactions = self.shared.transactions()?;
-        let _turn = transactions.turn.lock().await;
-        self.shared.expect_open("send_offsets_to_transaction")?;
-        if offsets.is_empty() {
-            return Ok(());
-        }
-        self.shared.note_use();
-        let sent = self.shared.commit_offsets(offsets, group).await;
-        sent.inspect_err(|error| self.shared.accumulator.lock().fail_transaction(&error.to_string()))
-    }
-
-    /// Waits for all records and commits the transaction. After [`TransactionError::Request`] it is open
-    /// whether the transaction is committed: call it again.
-    pub async fn commit_transaction(&self) -> Result<(), TransactionError> {
-        let transactions = self.shared.transactions()?;
-        let _turn = transactions.turn.lock().await;
-        while self.shared.phase() != (Phase::Ending { is_commit: true }) {
-            self.shared.expect_open("commit_transaction")?;
-            self.flush().await;
-            // Another task may have sent more records meanwhile. They belong to this transaction.
-            let mut accumulator = self.shared.accumulator.lock();
-            match accumulator.phase() {
-                Some(Phase::Open { is_used: false }) => {
-                    accumulator.set_phase(Phase::Ready);
-                    return Ok(());
-                }
-                Some(Phase::Open { .. }) if accumulator.is_flushed(u64::MAX) => {
-                    accumulator.set_phase(Phase::Ending { is_commit: true });
-                }
-                _ => {}
-            }
-        }
-        let reason = match self.shared.end_transaction(true).await {
-            Err(TransactionError::MustAbort { reason }) => reason,
-            Err(TransactionError::Refused { code: ErrorCode::INVALID_TXN_STATE }) => {
-                "the coordinator has aborted it, as it does after transaction.timeout.ms".to_owned()
-            }
-            ended => return ended,
-        };
-        self.shared.set_phase(Phase::Failed { reason: reason.clone() });
-        Err(TransactionError::MustAbort { reason })
-    }
-
-    /// Aborts the transaction. Records that were not sent yet never are; readers of committed records see
-    /// none of the others.
-    pub async fn abort_transaction(&self) -> Result<(), TransactionError> {
-        let transactions = self.shared.transactions()?;
-        let _turn = transactions.turn.lock().await;
-        let is_unused = self.shared.phase() == (Phase::Open { is_used: false });
-        if is_unused {
-            return self.shared.finish();
-        }
-        let may_abort = |phase: &Phase| {
-            matches!(phase, Phase::Open { .. } | Phase::Failed { .. } | Phase::Ending { is_commit: false })
-        };
-        self.shared.change("abort_transaction", may_abort, Phase::Ending { is_commit: false })?;
-        self.flush().await;
-        self.shared.end_transaction(false).await
     }
 }
 
