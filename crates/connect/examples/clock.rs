@@ -3,52 +3,36 @@
 
 use std::time::Duration;
 
-use klamm_connect::config::{Config, ConfigDef, Setting, Settings};
+use klamm_connect::config::{Config, ConfigDef, Setting};
 use klamm_connect::data::Map;
-use klamm_connect::{
-    Error, Plugin, Plugins, SourceConnector, SourceConnectorContext, SourceRecord, SourceTask,
-    SourceTaskContext,
-};
+use klamm_connect::{Error, Outbox, Plugin, Plugins, Reader, SourceRecord, SourceTaskContext};
 
-struct Clock(Config);
+struct Clock {
+    topic: String,
+    interval: Duration,
+}
 
-impl SourceConnector for Clock {
-    type Task = ClockTask;
-
+impl Reader for Clock {
     fn config() -> ConfigDef {
         ConfigDef::new()
             .define(Setting::string("topic").doc("Topic that the ticks go to."))
             .define(Setting::long("interval.ms").default("1000").at_least(1).doc("Time between two ticks."))
     }
 
-    async fn start(config: Config, _context: SourceConnectorContext) -> Result<Self, Error> {
-        Ok(Self(config))
+    fn new(config: &Config) -> Result<Self, Error> {
+        Ok(Self { topic: config.get("topic")?, interval: config.get("interval.ms")? })
     }
 
-    async fn task_configs(&self, _max_tasks: usize) -> Result<Vec<Settings>, Error> {
-        Ok(vec![self.0.settings().clone()])
-    }
-}
-
-struct ClockTask {
-    topic: String,
-    timer: tokio::time::Interval,
-    ticks: i64,
-}
-
-impl SourceTask for ClockTask {
-    async fn start(config: Config, context: SourceTaskContext) -> Result<Self, Error> {
+    async fn run(self, context: SourceTaskContext, mut outbox: Outbox) -> Result<(), Error> {
         let stored = context.offset(&Map::new()).await?;
-        let ticks = stored.and_then(|offset| offset.get("ticks")?.as_i64()).unwrap_or(0);
-        let timer = tokio::time::interval(config.get::<Duration>("interval.ms")?);
-        Ok(Self { topic: config.get("topic")?, timer, ticks })
-    }
-
-    async fn poll(&mut self) -> Result<Vec<SourceRecord>, Error> {
-        self.timer.tick().await;
-        self.ticks += 1;
-        let record = SourceRecord::new(self.topic.as_str(), format!("tick {}", self.ticks));
-        Ok(vec![record.at(Map::new(), Map::from([("ticks", self.ticks.into())]))])
+        let mut ticks = stored.and_then(|offset| offset.get("ticks")?.as_i64()).unwrap_or(0);
+        let mut timer = tokio::time::interval(self.interval);
+        loop {
+            timer.tick().await;
+            ticks += 1;
+            let record = SourceRecord::new(self.topic.as_str(), format!("tick {ticks}"));
+            outbox.send(vec![record.at(Map::new(), Map::from([("ticks", ticks.into())]))]).await?;
+        }
     }
 }
 
@@ -56,6 +40,6 @@ impl SourceTask for ClockTask {
 async fn main() -> Result<(), Error> {
     tracing_subscriber::fmt::init();
     let setting = |text: String| text.split_once('=').map(|(name, value)| (name.into(), value.into()));
-    let plugins = Plugins::built_in().with(Plugin::source::<Clock>("example.ClockConnector").alias("clock"));
+    let plugins = Plugins::built_in().with(Plugin::reader::<Clock>("example.ClockConnector").alias("clock"));
     klamm_connect::run(std::env::args().skip(1).filter_map(setting).collect(), plugins).await
 }

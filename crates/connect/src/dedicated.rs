@@ -12,7 +12,6 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use crate::background::Background;
 use crate::config::Settings;
 use crate::herder::{Address, Herder, NO_URL};
 use crate::limits::RETRY_PAUSE_MAX;
@@ -20,7 +19,7 @@ use crate::rest::Listeners;
 use crate::store::config_state::connector_record;
 use crate::time::Backoff;
 use crate::worker_settings::WorkerSettings;
-use crate::{Context, Error, MetricSource, Plugins, Samples, Worker, metrics, runner};
+use crate::{Background, Context, Error, MetricSource, Plugins, Samples, Worker, metrics, runner};
 
 /// One worker of a [`DedicatedNode`].
 pub struct DedicatedWorker {

@@ -10,8 +10,6 @@ pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(90);
 pub(crate) const LOGGERS_MAX: usize = 1000;
 /// Tasks of one connector.
 pub(crate) const TASKS_MAX: usize = 10_000;
-/// Length of a connector's name, which the group protocol writes with 16 bits.
-pub(crate) const NAME_BYTES_MAX: usize = 10_000;
 /// Length of the trace in a status or a dead letter; errors may quote whole records.
 pub(crate) const TRACE_BYTES_MAX: usize = 32 << 10;
 /// A source task with so many unacknowledged records is not polled.

@@ -6,7 +6,6 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use crate::background::Background;
 use crate::config::Settings;
 use crate::group::Membership;
 use crate::herder::{Herder, Refusal};
@@ -14,7 +13,7 @@ use crate::metrics::Counter;
 use crate::rest::Listeners;
 use crate::store::statuses::State;
 use crate::worker_settings::WorkerSettings;
-use crate::{Error, NewConnector, Plugins, runner, validation};
+use crate::{Background, Error, NewConnector, Plugins, runner, validation};
 
 /// Runs a distributed worker with these plug-ins until SIGINT or SIGTERM.
 ///

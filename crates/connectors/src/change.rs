@@ -1,7 +1,7 @@
 //! A record as a change of one row, for sinks that keep the current state. Debezium's envelope is unwrapped.
 
-use klamm_connect::data::{Schema, SchemaAndValue, Value, json};
-use klamm_connect::{Error, Record};
+use klamm_connect_api::data::{Schema, SchemaAndValue, Value, json};
+use klamm_connect_api::{Error, Record};
 
 use crate::types;
 

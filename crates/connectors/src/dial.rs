@@ -2,8 +2,8 @@
 
 use std::io;
 
-use klamm_connect::config::Config;
-use klamm_connect::{Context, Error};
+use klamm_connect_api::config::Config;
+use klamm_connect_api::{Context, Error};
 use klamm_net::SecuritySettings;
 use klamm_net::tls::TlsConnector;
 use tokio::io::{AsyncRead, AsyncWrite};

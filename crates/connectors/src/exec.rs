@@ -6,16 +6,16 @@
 use std::process::Stdio;
 use std::time::Duration;
 
-use klamm_connect::config::{Config, ConfigDef, Setting, Settings};
-use klamm_connect::data::{Map, json};
-use klamm_connect::{Context, Error, SinkRecord, SourceRecord, SourceTaskContext};
+use klamm_connect_api::config::{Config, ConfigDef, Setting, Settings};
+use klamm_connect_api::data::{Map, json};
+use klamm_connect_api::{
+    Context, Error, Outbox, Reader, SinkRecord, SourceRecord, SourceTaskContext, Writer,
+};
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::process::{Child, ChildStdout, Command};
 
 use crate::limits::{QUOTE_BYTES, TEXT_BYTES_MAX};
-use crate::sink::Writer;
-use crate::source::{Outbox, Reader};
 use crate::text_format::{TextFormat, without_line_end};
 
 /// Exit statuses of `sysexits.h`.

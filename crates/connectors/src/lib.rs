@@ -6,8 +6,8 @@
 //! assert!(plugins.connector("exec-source").is_none());
 //! ```
 //!
-//! A source is a plain loop that sends batches (`source.rs`). A sink writes one batch durably, and `sink.rs`
-//! adds retries and the dead-letter queue. Only the object sink buffers and keeps offsets itself.
+//! Each source is a [`Reader`](klamm_connect_api::Reader) and each sink a
+//! [`Writer`](klamm_connect_api::Writer). Only the object sink buffers and keeps offsets itself.
 //! `docs/connectors.md` is the manual.
 
 // The modules for types and connections serve several optional connectors.
@@ -19,44 +19,39 @@ mod exec;
 mod files;
 mod http;
 mod limits;
+mod names;
 #[cfg(feature = "objects")]
 mod objects;
 #[cfg(feature = "postgres")]
 mod postgres;
 #[cfg(feature = "redis")]
 mod redis;
-mod sink;
-mod source;
 #[cfg(any(feature = "postgres", feature = "mysql", feature = "sqlite"))]
 mod sql;
 mod text_format;
 mod types;
 
-use klamm_connect::config::{Config, ConfigDef, Report, Settings};
-use klamm_connect::{Error, Plugin, Plugins};
-
-use self::sink::Sink;
-use self::source::Source;
+use klamm_connect_api::{Error, Plugin, Plugins};
 
 /// Returns Kafka's built-in plug-ins and the connectors of this crate, except those of [`exec_plugins`].
 pub fn plugins() -> Plugins {
     Plugins::built_in().with_all([
-        Plugin::source::<Source<files::FileSource>>("file-source"),
-        Plugin::sink::<Sink<files::FileSink>>("file-sink"),
-        Plugin::source::<Source<http::Webhook>>("webhook-source"),
-        Plugin::source::<Source<http::Poller>>("http-source"),
-        Plugin::sink::<Sink<http::HttpSink>>("http-sink"),
-        Plugin::sink::<Sink<http::SearchSink>>("opensearch-sink").alias("elasticsearch-sink"),
+        Plugin::reader::<files::FileSource>("file-source"),
+        Plugin::writer::<files::FileSink>("file-sink"),
+        Plugin::reader::<http::Webhook>("webhook-source"),
+        Plugin::reader::<http::Poller>("http-source"),
+        Plugin::writer::<http::HttpSink>("http-sink"),
+        Plugin::writer::<http::SearchSink>("opensearch-sink").alias("elasticsearch-sink"),
         #[cfg(feature = "postgres")]
-        Plugin::source::<Source<postgres::Capture>>("postgres-source"),
+        Plugin::reader::<postgres::Capture>("postgres-source"),
         #[cfg(any(feature = "postgres", feature = "mysql", feature = "sqlite"))]
-        Plugin::source::<Source<sql::SqlSource>>("sql-source"),
+        Plugin::reader::<sql::SqlSource>("sql-source"),
         #[cfg(any(feature = "postgres", feature = "mysql", feature = "sqlite"))]
-        Plugin::sink::<Sink<sql::SqlSink>>("sql-sink"),
+        Plugin::writer::<sql::SqlSink>("sql-sink"),
         #[cfg(feature = "objects")]
         Plugin::sink::<objects::ObjectSink>("object-sink").alias("s3-sink"),
         #[cfg(feature = "redis")]
-        Plugin::sink::<Sink<redis::RedisSink>>("redis-sink"),
+        Plugin::writer::<redis::RedisSink>("redis-sink"),
     ])
 }
 
@@ -65,27 +60,7 @@ pub fn plugins() -> Plugins {
 /// With them, every client of the REST API can run programs as the worker's user. Add them only if the
 /// operator asks.
 pub fn exec_plugins() -> Vec<Plugin> {
-    vec![
-        Plugin::source::<Source<exec::ExecSource>>("exec-source"),
-        Plugin::sink::<Sink<exec::ExecSink>>("exec-sink"),
-    ]
-}
-
-/// Reports settings that are valid one by one but that `build` refuses, under the first one that the error
-/// names.
-fn validate<T>(
-    definition: ConfigDef,
-    settings: &Settings,
-    report: &mut Report,
-    build: fn(&Config) -> Result<T, Error>,
-) {
-    let Ok(Err(error)) = Config::new(definition.clone(), settings.clone()).map(|config| build(&config))
-    else {
-        return;
-    };
-    let message = error.to_string();
-    let name = message.split([' ', ':', '=', ',']).find(|word| definition.setting(word).is_some());
-    report.error(name.unwrap_or("connector.class"), &message);
+    vec![Plugin::reader::<exec::ExecSource>("exec-source"), Plugin::writer::<exec::ExecSink>("exec-sink")]
 }
 
 /// Runs work that waits for a disk or computes for long, away from the threads that all tasks share.

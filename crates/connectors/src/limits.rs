@@ -8,18 +8,14 @@ pub(crate) const TEXT_BYTES_MAX: usize = 16 << 20;
 pub(crate) const BATCH_RECORDS: usize = 1000;
 /// or when they came from this many bytes.
 pub(crate) const BATCH_BYTES: usize = 256 << 10;
-/// Batches that a source may read ahead of the worker.
-pub(crate) const BATCHES_AHEAD: usize = 2;
-/// The memory of the values in one batch. It also keeps a sink's requests below the limits of servers.
-pub(crate) const WRITE_BYTES: usize = 4 << 20;
+/// The memory of the values in one batch of change events.
+pub(crate) const EVENT_BATCH_BYTES: usize = 4 << 20;
 /// How much of a response or of a program's standard error is quoted in an error.
 pub(crate) const QUOTE_BYTES: usize = 1000;
 /// The time to connect and log in.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time for one query or upload. After it the connection counts as dead.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
-/// The longest pause between two retries of a sink.
-pub(crate) const BACKOFF_MAX: Duration = Duration::from_secs(30);
 /// Fields of one struct in an Avro or Parquet file, beyond which records with other fields go into another
 /// file.
 pub(crate) const MERGED_FIELDS_MAX: usize = 1000;

@@ -1,7 +1,7 @@
 //! The Redis sink: one hash for each key, or one stream entry for each record. A batch is one `MULTI`.
 
-use klamm_connect::config::{Config, ConfigDef, Setting};
-use klamm_connect::{Context, Error, SinkRecord};
+use klamm_connect_api::config::{Config, ConfigDef, Setting};
+use klamm_connect_api::{Context, Error, SinkRecord, Writer};
 use redis::aio::MultiplexedConnection;
 use redis::{
     AsyncConnectionConfig, ConnectionAddr, IntoConnectionInfo, Pipeline, RedisConnectionInfo, RedisResult,
@@ -10,7 +10,7 @@ use redis::{
 use crate::change::{Change, Typed, key_text, unsupported_truncate};
 use crate::dial::{self, Address};
 use crate::limits::CONNECT_TIMEOUT;
-use crate::sink::{Writer, expand};
+use crate::names::expand;
 
 pub(crate) struct RedisSink {
     address: Address,

@@ -1,8 +1,8 @@
 //! The setting `format` of connectors that exchange one piece of text for each record.
 
-use klamm_connect::config::{Config, Setting};
-use klamm_connect::data::{SchemaAndValue, Value, json};
-use klamm_connect::{Error, SinkRecord};
+use klamm_connect_api::config::{Config, Setting};
+use klamm_connect_api::data::{SchemaAndValue, Value, json};
+use klamm_connect_api::{Error, SinkRecord};
 
 use crate::change::Typed;
 

@@ -2,7 +2,7 @@
 //!
 //! Connect's own time types end at milliseconds, so sources use Debezium's. Sinks understand both.
 
-use klamm_connect::data::{
+use klamm_connect_api::data::{
     DATE, DAY_MS, DECIMAL, Decimal, Schema, TIME, TIMESTAMP, Type, Value, civil_from_ms, ms_from_civil,
 };
 

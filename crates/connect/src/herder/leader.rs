@@ -13,12 +13,12 @@ use crate::clients::OwnedProducer;
 use crate::config::Settings;
 use crate::job::{Job, Jobs};
 use crate::limits::HOUSEKEEPING_INTERVAL;
-use crate::plugins::PluginKind;
 use crate::store::Entry;
 use crate::store::config_state::{
     SessionKey, TargetState, session_key_record, task_count_record, task_records,
 };
 use crate::time::now_ms;
+use crate::unstable::PluginKind;
 use crate::worker_settings::ExactlyOnce;
 
 #[derive(Default)]

@@ -14,11 +14,10 @@ use tokio::sync::watch;
 use super::https::HttpsListener;
 use super::node::NodeApi;
 use super::{Api, Guard, ResponseHeaders};
-use crate::background::Background;
 use crate::config::Config;
 use crate::dedicated::NodeState;
 use crate::herder::{Address, Herder};
-use crate::{Context, Error};
+use crate::{Background, Context, Error};
 
 type Handler = Arc<dyn Fn(Request) -> BoxFuture<'static, Response> + Send + Sync>;
 

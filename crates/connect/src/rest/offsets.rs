@@ -12,9 +12,9 @@ use super::{Answer, Request, reply};
 use crate::config::Config;
 use crate::herder::{Herder, Refusal};
 use crate::job::Job;
-use crate::plugins::{PluginKind, SinkFactory, SourceFactory};
 use crate::store::config_state::TargetState;
 use crate::store::offsets::{json_to_map, map_to_json};
+use crate::unstable::{PluginKind, SinkFactory, SourceFactory};
 use crate::{Context, Error};
 
 /// Partitions with their offsets, as JSON.

@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::{Answer, Request, reply};
 use crate::herder::Refusal;
-use crate::plugins::PluginRole;
+use crate::unstable::PluginRole;
 use crate::validation::versions::VersionRange;
 use crate::validation::{self, definition_json, definitions};
 

@@ -5,8 +5,8 @@ use serde_json::json;
 use super::{Answer, METRICS, Request, empty, reply, text};
 use crate::Samples;
 use crate::herder::Refusal;
-use crate::plugins::KAFKA_VERSION;
 use crate::store::config_state::log_level_record;
+use crate::unstable::KAFKA_VERSION;
 
 pub(super) async fn root(request: &Request) -> Answer {
     let commit = concat!("klamm-", env!("CARGO_PKG_VERSION"));

@@ -4,11 +4,10 @@ use tokio::time::sleep;
 
 use super::Run;
 use crate::config::{Config, Settings};
-use crate::connector_events::ConnectorEvents;
 use crate::limits::TASKS_MAX;
-use crate::plugins::{PluginKind, StartedConnector};
 use crate::store::statuses::State;
 use crate::time::Backoff;
+use crate::unstable::{ConnectorEvents, PluginKind, StartedConnector};
 use crate::{Context, Error, Plugin, SinkConnectorContext, SourceConnectorContext};
 
 pub(super) async fn run(run: &mut Run, plugin: &Plugin, config: &Config) -> Result<(), Error> {

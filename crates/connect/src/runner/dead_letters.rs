@@ -11,7 +11,7 @@ use super::{Run, shortened, trace};
 use crate::clients::{OwnedProducer, ensure_topic};
 use crate::config::Config;
 use crate::job::Job;
-use crate::record::RawRecord;
+use crate::unstable::RawRecord;
 use crate::{Context, Error};
 
 /// A consumed record and its place.

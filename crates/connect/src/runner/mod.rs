@@ -20,17 +20,16 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 pub(crate) use self::pipeline::check_worker_converters;
-pub(crate) use self::tolerance::Tolerance;
-use crate::Error;
-use crate::background::Background;
+use self::tolerance::Tolerance;
 use crate::config::{Config, Settings};
 use crate::herder::Herder;
 use crate::job::Job;
 use crate::limits::TRACE_BYTES_MAX;
 use crate::metrics::{Counter, Counters};
-use crate::plugins::PluginKind;
 use crate::store::config_state::{ConfigState, TargetState};
 use crate::store::statuses::{State, Status};
+use crate::unstable::PluginKind;
+use crate::{Background, Error};
 
 /// The state that a job is to be in; `None` ends it.
 type Order = Option<TargetState>;

@@ -7,7 +7,7 @@ use klamm_client::TopicPartition;
 use crate::config::{Config, Settings};
 use crate::data::SchemaAndValue;
 use crate::herder::Herder;
-use crate::record::RawRecord;
+use crate::unstable::RawRecord;
 use crate::{Converter, Error, Header, Plugin, Plugins, Predicate, Record, Transform};
 
 /// An error with the stage and the class in which it came up, in the words of dead-letter headers.

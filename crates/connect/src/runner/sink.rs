@@ -15,13 +15,13 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::sink_batch::SinkBatch;
 use super::{Run, TaskParts};
 use crate::config::Config;
+use crate::config::whole_pattern as whole;
 use crate::limits::{IDLE_PUT_INTERVAL, TOPIC_DISCOVERY_INTERVAL};
 use crate::metrics::Counter;
-use crate::plugins::{SinkFactory, SinkTaskHandle};
 use crate::store::config_state::TargetState;
 use crate::store::statuses::State;
 use crate::time::Backoff;
-use crate::transforms::patterns::whole;
+use crate::unstable::{SinkFactory, SinkTaskHandle};
 use crate::{Context, ErrantRecordReporter, Error, Offsets, SinkTaskContext};
 
 struct Sink<'a> {
@@ -51,7 +51,7 @@ struct Discovery {
 
 pub(super) async fn run(run: &mut Run, factory: &dyn SinkFactory, parts: TaskParts) -> Result<(), Error> {
     let TaskParts { settings, config, pipeline, tolerance } = parts;
-    let reporter = tolerance.has_reporter().then(|| ErrantRecordReporter::new(Arc::clone(&tolerance)));
+    let reporter = tolerance.has_reporter().then(|| ErrantRecordReporter::new(tolerance.clone()));
     let context = SinkTaskContext::new(&run.job.connector, run.task_number(), reporter);
     let clients = run.herder.clients(Some(&config));
     let mut consumer = clients.consumer_config(&format!("connector-consumer-{}", run.job))?;

@@ -12,7 +12,7 @@ use super::Tolerance;
 use super::dead_letters::Letter;
 use super::pipeline::{Failure, Pipeline};
 use crate::limits::PUT_BYTES;
-use crate::record::RawRecord;
+use crate::unstable::RawRecord;
 use crate::{Error, Offsets, Record, SinkRecord};
 
 pub(super) struct SinkBatch {
@@ -75,14 +75,8 @@ impl SinkBatch {
                     }
                 };
                 let Some(record) = record else { continue };
-                decoded.push(SinkRecord {
-                    record,
-                    offset: read.offset,
-                    original_topic: Arc::clone(&from.topic),
-                    original_partition: from.partition,
-                    is_log_append_time,
-                    raw: self.tolerance.has_reporter().then(|| Arc::new(RawRecord::copy_of(&read))),
-                });
+                let raw = self.tolerance.has_reporter().then(|| Arc::new(RawRecord::copy_of(&read)));
+                decoded.push(SinkRecord::consumed(record, from, read.offset, is_log_append_time, raw));
             }
         }
         self.tolerance.flush().await?;

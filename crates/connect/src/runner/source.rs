@@ -18,12 +18,11 @@ use crate::clients::OwnedProducer;
 use crate::config::Config;
 use crate::limits::{IN_FLIGHT_RECORDS_MAX, TRANSACTION_RECORDS_MAX};
 use crate::metrics::Counter;
-use crate::plugins::{SourceFactory, SourceTaskHandle};
-use crate::source::Boundary;
 use crate::store::config_state::TargetState;
 use crate::store::offsets::ConnectorOffsets;
 use crate::store::statuses::State;
 use crate::time::Backoff;
+use crate::unstable::{Boundary, SourceFactory, SourceTaskHandle};
 use crate::{Context, Error, SourceRecord, SourceTaskContext, TransactionContext};
 
 /// Keeps a task that returns nothing at once from using a whole core.

@@ -11,9 +11,8 @@ use super::{Run, Tolerance};
 use crate::clients::{OwnedProducer, broker_error};
 use crate::data::Map;
 use crate::metrics::Counter;
-use crate::plugins::SourceTaskHandle;
-use crate::source::unpack;
 use crate::store::offsets::{SourceOffset, map_to_json};
+use crate::unstable::{SourceTaskHandle, unpack};
 use crate::{Context, Copied, Error, Record, RecordMetadata, SourceRecord, TopicPartition};
 
 pub(super) struct SourceWriter {
@@ -62,7 +61,7 @@ impl SourceWriter {
         let (mut prepared, before) = (None, self.in_flight.len());
         for SourceRecord { record, source_partition: partition, source_offset: offset, batch } in records {
             if let Some(batch) = batch {
-                self.send_batch(run, &batch.0, &record, partition, &mut prepared).await?;
+                self.send_batch(run, batch.records(), &record, partition, &mut prepared).await?;
             } else {
                 let delivery = self.send_record(run, record, &mut prepared).await?;
                 self.in_flight.push_back(InFlight { origin: Origin::Record { partition, offset }, delivery });

@@ -5,6 +5,7 @@ use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep_until};
 
 use super::Run;
@@ -14,6 +15,7 @@ use crate::config::Config;
 use crate::job::Job;
 use crate::metrics::{Counter, Counters};
 use crate::time::Backoff;
+use crate::unstable::DeadLetterSink;
 use crate::{Error, SinkRecord};
 
 pub(crate) struct Tolerance {
@@ -108,11 +110,11 @@ impl Tolerance {
     }
 
     /// Takes a record that a sink task could not write.
-    pub(crate) async fn report(&self, record: SinkRecord, error: Error) -> Result<(), Error> {
+    async fn skip_reported(&self, record: SinkRecord, error: Error) -> Result<(), Error> {
         let failure =
             Failure { stage: "TASK_PUT", class: "org.apache.kafka.connect.sink.SinkTask".to_owned(), error };
         let unread = || Error::new("Only records that were given to `put` can be reported");
-        let raw = record.raw.as_deref().ok_or_else(unread)?;
+        let raw = record.raw().ok_or_else(unread)?;
         let letter = Letter {
             topic: &record.original_topic,
             partition: record.original_partition,
@@ -129,5 +131,11 @@ impl Tolerance {
             Some(queue) => queue.flush().await,
             None => Ok(()),
         }
+    }
+}
+
+impl DeadLetterSink for Tolerance {
+    fn report(&self, record: SinkRecord, error: Error) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(self.skip_reported(record, error))
     }
 }

@@ -9,7 +9,7 @@ use super::Run;
 use crate::Error;
 use crate::clients::ensure_topic;
 use crate::config::Config;
-use crate::transforms::patterns::whole;
+use crate::config::whole_pattern as whole;
 
 pub(super) struct TopicCreation {
     admin: Admin,

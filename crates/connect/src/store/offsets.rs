@@ -172,7 +172,7 @@ impl ConnectorOffsets {
 
     pub(crate) fn reader(&self) -> OffsetReader {
         let offsets = self.clone();
-        OffsetReader(Arc::new(move |partitions| Box::pin(offsets.clone().get(partitions))))
+        OffsetReader::of_many(Arc::new(move |partitions| Box::pin(offsets.clone().get(partitions))))
     }
 
     async fn get(self, partitions: Vec<Map>) -> Result<Vec<Option<Map>>, Error> {

@@ -11,10 +11,9 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::Entry;
-use crate::background::Background;
 use crate::clients::{Clients, OwnedProducer, ensure_topic};
 use crate::limits::{REQUEST_TIMEOUT, RETRY_PAUSE};
-use crate::{Context, Error};
+use crate::{Background, Context, Error};
 
 /// Takes the offset, key and value of each committed record.
 pub(super) type Apply = Box<dyn FnMut(i64, &str, Value) + Send>;

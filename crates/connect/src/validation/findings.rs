@@ -14,11 +14,9 @@ impl Findings {
     pub(super) fn validate(&mut self, prefix: &str, definition: &ConfigDef, settings: &Submitted) {
         for (setting, value) in definition.settings().iter().zip(definition.validate(settings).values()) {
             let name = format!("{prefix}{}", setting.name);
-            let entry = self.entry(&name);
-            *entry = (
-                Some(Setting { name: name.clone(), ..setting.clone() }),
-                ConfigValue { name, ..value.clone() },
-            );
+            let mut setting = setting.clone();
+            setting.name.clone_from(&name);
+            *self.entry(&name) = (Some(setting), ConfigValue { name: name.clone(), ..value.clone() });
         }
     }
 

@@ -1,19 +1,17 @@
 //! Validates a connector's settings, and finds every error rather than the first, in Kafka Connect's words.
 
-pub(crate) mod definitions;
 mod findings;
 mod plugin_settings;
-pub(crate) mod versions;
 
 use std::collections::BTreeMap;
 
 use self::findings::Findings;
 pub(crate) use self::findings::definition_json;
 use self::versions::VersionRange;
-use crate::config::{Settings, items};
+use crate::config::{Settings, whole_pattern};
 use crate::herder::{Herder, Refusal};
-use crate::plugins::{PluginKind, PluginRole, SourceFactory};
-use crate::transforms::patterns;
+use crate::unstable::{PluginKind, PluginRole, SourceFactory, items};
+pub(crate) use crate::unstable::{definitions, versions};
 use crate::{Error, Plugin, Plugins};
 
 /// Settings as a request has them: a value may be null.
@@ -197,8 +195,7 @@ impl<'a> Validation<'a> {
                 circle(format!("included in the list of topics ('topics=[{}]')", topics.join(", "))),
             );
         }
-        if let Some(pattern) =
-            pattern.filter(|it| patterns::whole(it).is_ok_and(|regex| regex.is_match(queue)))
+        if let Some(pattern) = pattern.filter(|it| whole_pattern(it).is_ok_and(|regex| regex.is_match(queue)))
         {
             self.findings.error(
                 "topics.regex",

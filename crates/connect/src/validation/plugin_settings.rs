@@ -3,9 +3,9 @@
 use super::versions::VersionRange;
 use super::{Submitted, Validation, definitions};
 use crate::Plugin;
-use crate::config::{ConfigDef, Importance, Setting, Width, items};
+use crate::config::{ConfigDef, Importance, Setting, Width};
 use crate::limits::ALIASES_MAX;
-use crate::plugins::PluginRole;
+use crate::unstable::{PluginRole, items};
 
 const CONVERTERS: [(&str, PluginRole); 3] = [
     ("header", PluginRole::HeaderConverter),
@@ -128,11 +128,11 @@ fn embedded(definition: &ConfigDef, prefix: &str, group: &str) -> ConfigDef {
     settings.sort_by_key(|it| {
         (it.group.clone(), it.order, !it.is_required, it.importance as u8, it.name.clone())
     });
-    let embed = |(setting, order): (Setting, i32)| Setting {
-        name: format!("{prefix}{}", setting.name),
-        group: Some(setting.group.as_ref().map_or(group.to_owned(), |own| format!("{group}: {own}"))),
-        order,
-        ..setting
+    let embed = |(mut setting, order): (Setting, i32)| {
+        setting.name.insert_str(0, prefix);
+        setting.group = Some(setting.group.map_or(group.to_owned(), |own| format!("{group}: {own}")));
+        setting.order = order;
+        setting
     };
     settings.into_iter().zip(2..).map(embed).fold(ConfigDef::new(), ConfigDef::define)
 }

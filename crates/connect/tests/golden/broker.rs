@@ -1,15 +1,11 @@
 //! A broker in the test's own process, and access to its topics.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_broker::WorkerThreads;
-use klamm_broker::environment::{Environment, Place, SystemClock, SystemRandom};
 use klamm_client::{
     Admin, AdminConfig, Consumer, ConsumerConfig, Event, Header, IsolationLevel, Producer, ProducerConfig,
     ProducerRecord, StartAt, TopicPartition,
 };
-use klamm_config::load::{Options, load};
 use klamm_connect::config::Settings;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
@@ -19,9 +15,9 @@ const PATIENCE: Duration = Duration::from_secs(90);
 pub(crate) struct Broker {
     pub(crate) address: String,
     pub(crate) admin: Admin,
-    /// Holds the broker's data, and the test's files.
+    /// Holds the test's files.
     pub(crate) folder: tempfile::TempDir,
-    threads: Arc<WorkerThreads>,
+    _server: klamm_embedded::Broker,
 }
 
 impl Broker {
@@ -32,36 +28,9 @@ impl Broker {
             .with_test_writer()
             .try_init();
         let folder = tempfile::tempdir().unwrap();
-        let set = [
-            "offsets.topic.num.partitions=1",
-            "transaction.state.log.num.partitions=1",
-            "group.initial.rebalance.delay.ms=0",
-        ];
-        let options = Options {
-            set: set.map(String::from).into(),
-            data: Some(folder.path().join("data")),
-            listen: Some("127.0.0.1:0".into()),
-            ..Options::default()
-        };
-        let threads = Arc::new(WorkerThreads::start(1).unwrap());
-        let environment = Environment {
-            network: Arc::new(klamm_net::TcpNetwork),
-            disk: Arc::new(klamm_log::disk::RealDisk),
-            clock: Arc::new(SystemClock),
-            random: Arc::new(SystemRandom),
-            executors: threads.clone(),
-            log_level: Arc::default(),
-        };
-        let (ready, address) = tokio::sync::oneshot::channel();
-        environment.clone().spawn(Place::Control, move || async move {
-            let mut server = klamm_broker::start(load(&options).unwrap(), environment).await.unwrap();
-            ready
-                .send(server.addresses().iter().find(|(name, _)| name == "PLAINTEXT").unwrap().1.to_string())
-                .unwrap();
-            server.failed().await;
-        });
-        let address = address.await.unwrap();
-        Self { admin: Admin::new(AdminConfig::new(&address).unwrap()), address, folder, threads }
+        let server = klamm_embedded::Broker::start();
+        let address = server.bootstrap_servers().to_owned();
+        Self { admin: Admin::new(AdminConfig::new(&address).unwrap()), address, folder, _server: server }
     }
 
     /// Returns the settings of a quick worker on a free port, and these.
@@ -132,12 +101,6 @@ impl Broker {
             }
         }
         all
-    }
-}
-
-impl Drop for Broker {
-    fn drop(&mut self) {
-        self.threads.stop();
     }
 }
 

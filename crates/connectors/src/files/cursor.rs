@@ -9,8 +9,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use klamm_connect::data::{Map, Value};
-use klamm_connect::{Error, Header, SourceRecord};
+use klamm_connect_api::data::{Map, Value};
+use klamm_connect_api::{Error, Header, SourceRecord};
 use twox_hash::XxHash32;
 
 use super::Format;

@@ -6,8 +6,8 @@ mod sink;
 mod source;
 mod syntax;
 
-use klamm_connect::Error;
-use klamm_connect::config::{Config, ConfigDef, Setting};
+use klamm_connect_api::Error;
+use klamm_connect_api::config::{Config, ConfigDef, Setting};
 
 pub(crate) use self::sink::FileSink;
 pub(crate) use self::source::FileSource;

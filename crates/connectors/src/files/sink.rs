@@ -11,15 +11,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_connect::config::{Config, ConfigDef, Setting};
-use klamm_connect::data::SchemaAndValue;
-use klamm_connect::{Context, Error, SinkRecord};
+use klamm_connect_api::config::{Config, ConfigDef, Setting};
+use klamm_connect_api::data::SchemaAndValue;
+use klamm_connect_api::{Context, Error, SinkRecord, Writer};
 use tokio::sync::Mutex;
 
 use super::Format;
 use crate::blocking;
 use crate::change::Typed;
-use crate::sink::{Writer, expand};
+use crate::names::expand;
 
 pub(crate) struct FileSink {
     path: String,

@@ -10,16 +10,15 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use klamm_connect::config::{Config, ConfigDef, Setting};
-use klamm_connect::data::Map;
-use klamm_connect::{Context, Error, SourceRecord, SourceTaskContext};
+use klamm_connect_api::config::{Config, ConfigDef, Setting};
+use klamm_connect_api::data::Map;
+use klamm_connect_api::{Context, Error, Outbox, Reader, SourceRecord, SourceTaskContext};
 use regex::Regex;
 
 use super::Format;
 use super::cursor::{Cursor, Rules, Version};
 use super::encoding::Encoding;
 use crate::blocking;
-use crate::source::{Outbox, Reader};
 use crate::text_format::TextFormat;
 
 const ARCHIVES: [&str; 5] = [".gz", ".zst", ".xz", ".bz2", ".zip"];

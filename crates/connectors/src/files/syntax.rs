@@ -1,8 +1,8 @@
 //! Cuts a piece of a file into entries: lines, or CSV rows, which may span lines.
 
 use csv::{ByteRecord, ReaderBuilder};
-use klamm_connect::Error;
-use klamm_connect::data::{Schema, SchemaAndValue, Struct, Value};
+use klamm_connect_api::Error;
+use klamm_connect_api::data::{Schema, SchemaAndValue, Struct, Value};
 
 use crate::text_format::{TextFormat, without_line_end};
 

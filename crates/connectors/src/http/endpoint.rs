@@ -1,7 +1,7 @@
 //! A server with its credentials. Errors name only its origin, since paths and queries often hold tokens.
 
-use klamm_connect::config::{Config, ConfigDef, Setting};
-use klamm_connect::{Context, Error};
+use klamm_connect_api::config::{Config, ConfigDef, Setting};
+use klamm_connect_api::{Context, Error};
 use reqwest::header::{HeaderMap, HeaderName};
 use reqwest::{Certificate, Client, Method, RequestBuilder, Url, redirect};
 

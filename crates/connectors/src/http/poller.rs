@@ -5,15 +5,14 @@
 
 use std::time::Duration;
 
-use klamm_connect::config::{Config, ConfigDef, Setting, Settings};
-use klamm_connect::data::{Map, SchemaAndValue, json};
-use klamm_connect::{Context, Error, SourceRecord, SourceTaskContext};
+use klamm_connect_api::config::{Config, ConfigDef, Setting, Settings};
+use klamm_connect_api::data::{Map, SchemaAndValue, json};
+use klamm_connect_api::{Context, Error, Outbox, Reader, SourceRecord, SourceTaskContext};
 use reqwest::Method;
 use serde_json::Value as Json;
 use twox_hash::XxHash3_64;
 
 use super::endpoint::{Endpoint, url_encoded};
-use crate::source::{Outbox, Reader};
 use crate::text_format::without_mark;
 
 pub(crate) struct Poller {

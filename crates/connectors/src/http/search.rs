@@ -5,16 +5,16 @@
 
 use std::collections::BTreeMap;
 
-use klamm_connect::config::{Config, ConfigDef, Setting};
-use klamm_connect::data::{Value, json};
-use klamm_connect::{Context, Error, SinkRecord};
+use klamm_connect_api::config::{Config, ConfigDef, Setting};
+use klamm_connect_api::data::{Value, json};
+use klamm_connect_api::{Context, Error, SinkRecord, Writer};
 use reqwest::Method;
 use reqwest::header::CONTENT_TYPE;
 use serde::Deserialize;
 
 use super::endpoint::{Endpoint, refusal};
 use crate::change::{Change, key_text, unsupported_truncate};
-use crate::sink::{Writer, expand};
+use crate::names::expand;
 
 pub(crate) struct SearchSink {
     endpoint: Endpoint,

@@ -1,12 +1,11 @@
 //! The HTTP sink: one request for each batch.
 
-use klamm_connect::config::{Config, ConfigDef, Setting};
-use klamm_connect::{Context, Error, SinkRecord};
+use klamm_connect_api::config::{Config, ConfigDef, Setting};
+use klamm_connect_api::{Context, Error, SinkRecord, Writer};
 use reqwest::Method;
 use reqwest::header::CONTENT_TYPE;
 
 use super::endpoint::Endpoint;
-use crate::sink::Writer;
 use crate::text_format::{TextFormat, values};
 
 pub(crate) struct HttpSink {

@@ -9,13 +9,12 @@ use axum::extract::Request;
 use axum::http::header::AUTHORIZATION;
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
-use klamm_connect::config::{Config, ConfigDef, Setting, Settings};
-use klamm_connect::{Context, Error, Header, SourceRecord, SourceTaskContext};
+use klamm_connect_api::config::{Config, ConfigDef, Setting, Settings};
+use klamm_connect_api::{Context, Error, Header, Outbox, Reader, SourceRecord, SourceTaskContext};
 use subtle::ConstantTimeEq;
 use tokio::net::TcpListener;
 use tokio::sync::{Mutex, Semaphore, oneshot};
 
-use crate::source::{Outbox, Reader};
 use crate::text_format::TextFormat;
 
 /// The time to receive a body and deliver its record.
@@ -103,9 +102,9 @@ impl Webhook {
 
         let mut outbox = outbox.lock().await;
         outbox.send(vec![record]).await.map_err(unavailable)?;
-        let (sent, mut delivered) = (outbox.sent, outbox.delivered.clone());
+        let delivery = outbox.delivery();
         drop(outbox);
-        delivered.wait_for(|count| *count >= sent).await.map(drop).map_err(unavailable)
+        delivery.await.map_err(unavailable)
     }
 
     fn admit(&self, head: &Parts) -> Result<(), Refusal> {

@@ -2,7 +2,7 @@
 
 use apache_avro::types::Value as Avro;
 use apache_avro::{AvroResult, Codec, DeflateSettings, Schema, Writer};
-use klamm_connect::data::Value;
+use klamm_connect_api::data::Value;
 use serde_json::{Value as Json, json};
 
 use super::format::Draft;

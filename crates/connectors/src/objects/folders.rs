@@ -1,8 +1,8 @@
 //! Chooses a record's folder, as query engines expect it: `orders/country=DE/day=2026-01-31`.
 
-use klamm_connect::config::{Config, ConfigDef, Setting};
-use klamm_connect::data::DateFormat;
-use klamm_connect::{Context, Error, Record};
+use klamm_connect_api::config::{Config, ConfigDef, Setting};
+use klamm_connect_api::data::DateFormat;
+use klamm_connect_api::{Context, Error, Record};
 use object_store::path::{Path, PathPart};
 
 use crate::change::Typed;

@@ -1,8 +1,8 @@
 //! The formats of files. A record is checked when it arrives, so that no single one can spoil a whole file.
 
-use klamm_connect::Error;
-use klamm_connect::config::Config;
-use klamm_connect::data::{SchemaAndValue, Value};
+use klamm_connect_api::Error;
+use klamm_connect_api::config::Config;
+use klamm_connect_api::data::{SchemaAndValue, Value};
 
 use super::shape::{self, Shape};
 use crate::change::Typed;

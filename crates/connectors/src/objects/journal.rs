@@ -12,7 +12,7 @@
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
-use klamm_connect::{Context, Error, TopicPartition};
+use klamm_connect_api::{Context, Error, TopicPartition};
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt, PutMode};
 use serde::{Deserialize, Serialize};

@@ -18,9 +18,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use klamm_connect::config::{Config, ConfigDef, Report, Setting, Settings};
-use klamm_connect::data::Value;
-use klamm_connect::{
+use klamm_connect_api::config::{Config, ConfigDef, Report, Setting, Settings};
+use klamm_connect_api::data::Value;
+use klamm_connect_api::{
     Context, Error, Offsets, SinkConnector, SinkConnectorContext, SinkRecord, SinkTask, SinkTaskContext,
     TopicPartition,
 };
@@ -32,7 +32,6 @@ use self::journal::Journal;
 use self::shape::Shape;
 use self::store::Location;
 use crate::blocking;
-use crate::sink::{memory_size, origin, reject};
 
 pub(crate) struct ObjectSink(Config);
 
@@ -77,7 +76,7 @@ impl SinkConnector for ObjectSink {
     }
 
     async fn validate(settings: &Settings, report: &mut Report) {
-        crate::validate(Self::config(), settings, report, |config| {
+        report.check_with(Self::config(), settings, |config| {
             Location::new(config).and(Format::new(config)).and(Folders::new(config))
         });
     }
@@ -169,7 +168,7 @@ impl SinkTask for ObjectTask {
 
 impl ObjectTask {
     async fn add(&mut self, record: SinkRecord) -> Result<(), Error> {
-        let partition = origin(&record);
+        let partition = record.origin();
         let empty = || Buffer {
             drafts: BTreeMap::new(),
             since: Instant::now(),
@@ -184,7 +183,7 @@ impl ObjectTask {
         }
         match self.folders.of(&record).and_then(|folder| Ok((folder, self.format.prepare(&record.value)?))) {
             Ok((folder, (shape, value))) => buffer.add(folder, record.offset, shape, value),
-            Err(error) => reject(&self.context, &record, error).await?,
+            Err(error) => self.context.reject(&record, error).await?,
         }
         if buffer.records >= self.records_max { self.write(&partition).await } else { Ok(()) }
     }
@@ -230,7 +229,7 @@ impl Buffer {
     /// A record whose types contradict those of the files so far begins another file.
     fn add(&mut self, folder: String, offset: i64, shape: Shape, value: Value) {
         self.records += 1;
-        self.bytes += memory_size(&value);
+        self.bytes += value.memory_size();
         let drafts = self.drafts.entry(folder).or_default();
         match drafts.iter_mut().rfind(|draft| draft.shape.admits(&shape)) {
             Some(draft) => {

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use klamm_connect::data::Value;
+use klamm_connect_api::data::Value;
 use parquet::basic::{Compression, LogicalType, Repetition, TimeUnit, Type as Physical};
 use parquet::column::writer::{ColumnWriter, ColumnWriterImpl};
 use parquet::data_type::DataType;

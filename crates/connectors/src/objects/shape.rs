@@ -3,8 +3,8 @@
 //! A record's shape comes from its schema, or else from its values. Along with it the values take their
 //! stored form: structs become maps, dates days, times microseconds, and decimals bytes.
 
-use klamm_connect::Error;
-use klamm_connect::data::{DAY_MS, Schema, Type, Value};
+use klamm_connect_api::Error;
+use klamm_connect_api::data::{DAY_MS, Schema, Type, Value};
 
 use crate::change::Typed;
 use crate::limits::MERGED_FIELDS_MAX;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_connect::config::{Config, ConfigDef, Setting};
-use klamm_connect::{Context, Error};
+use klamm_connect_api::config::{Config, ConfigDef, Setting};
+use klamm_connect_api::{Context, Error};
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::client::{HttpClient, HttpConnector};
 use object_store::local::LocalFileSystem;
@@ -49,7 +49,7 @@ impl Location {
             Some(("file", path)) => Ok(Self::Folder(path.to_owned())),
             Some(("s3", path)) => {
                 let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
-                if bucket.is_empty() || bucket != crate::source::topic_name(bucket) {
+                if bucket.is_empty() || bucket != crate::names::topic_name(bucket) {
                     return Err(Error::config("store.url has no valid bucket name"));
                 }
                 let store =

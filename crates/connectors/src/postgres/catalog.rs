@@ -1,6 +1,6 @@
 //! Queries of PostgreSQL's catalog, and the upkeep of the publication.
 
-use klamm_connect::{Context, Error};
+use klamm_connect_api::{Context, Error};
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
 use super::Capture;

@@ -1,6 +1,6 @@
 //! PostgreSQL's types. One that is not listed, such as an enum or a range, is carried as its text.
 
-use klamm_connect::data::{Schema, Value};
+use klamm_connect_api::data::{Schema, Value};
 
 use super::Capture;
 use super::pgoutput::Column;

@@ -3,8 +3,8 @@
 use std::net::IpAddr;
 
 use bytes::{Buf, Bytes, BytesMut};
-use klamm_connect::config::{Config, ConfigDef, Setting};
-use klamm_connect::{Context, Error};
+use klamm_connect_api::config::{Config, ConfigDef, Setting};
+use klamm_connect_api::{Context, Error};
 use postgres_protocol::authentication::md5_hash;
 use postgres_protocol::authentication::sasl::{ChannelBinding, SCRAM_SHA_256, ScramSha256};
 use postgres_protocol::message::frontend;

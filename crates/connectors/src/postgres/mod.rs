@@ -17,14 +17,13 @@ mod stream;
 mod table;
 mod toast;
 
-use klamm_connect::config::{Config, ConfigDef, Setting};
-use klamm_connect::data::Map;
-use klamm_connect::{Context, Error, SourceTaskContext};
+use klamm_connect_api::config::{Config, ConfigDef, Setting};
+use klamm_connect_api::data::Map;
+use klamm_connect_api::{Context, Error, Outbox, Reader, SourceTaskContext};
 use regex::RegexSet;
 
 use self::connection::{Connection, Server};
 use self::stream::{Position, Stream};
-use crate::source::{Outbox, Reader};
 
 pub(crate) struct Capture {
     server: Server,

@@ -2,7 +2,7 @@
 //! transactions.
 
 use bytes::{Buf, Bytes};
-use klamm_connect::Error;
+use klamm_connect_api::Error;
 
 /// PostgreSQL counts time from the year 2000.
 const EPOCH_US: i64 = 946_684_800_000_000;

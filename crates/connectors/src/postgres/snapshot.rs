@@ -4,8 +4,8 @@
 //! stream still starts where the slot was created, so it replays older changes of these rows and ends at
 //! their current state.
 
-use klamm_connect::data::{Map, Value};
-use klamm_connect::{Error, SourceRecord};
+use klamm_connect_api::data::{Map, Value};
+use klamm_connect_api::{Error, Outbox, SourceRecord};
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
 use super::Capture;
@@ -14,7 +14,6 @@ use super::connection::Connection;
 use super::stream::Position;
 use super::table::{Origin, Table};
 use crate::limits::{BATCH_BYTES, BATCH_RECORDS};
-use crate::source::Outbox;
 
 pub(super) async fn take(
     capture: &Capture,

@@ -3,8 +3,8 @@
 use std::collections::{HashMap, VecDeque};
 use std::time::{Duration, Instant};
 
-use klamm_connect::data::{Map, Value};
-use klamm_connect::{Error, SourceRecord};
+use klamm_connect_api::data::{Map, Value};
+use klamm_connect_api::{Error, Outbox, SourceRecord};
 use postgres_protocol::escape::escape_identifier;
 
 use super::connection::Connection;
@@ -12,8 +12,7 @@ use super::pgoutput::{Message, Relation, Row, Transaction, malformed, status_upd
 use super::table::{Origin, Table};
 use super::toast::Lookup;
 use super::{Capture, catalog};
-use crate::limits::{BATCH_RECORDS, REQUEST_TIMEOUT, WRITE_BYTES};
-use crate::source::Outbox;
+use crate::limits::{BATCH_RECORDS, EVENT_BATCH_BYTES, REQUEST_TIMEOUT};
 
 /// Status updates also keep the connection alive while the task is paused.
 const STATUS_INTERVAL: Duration = Duration::from_secs(1);
@@ -94,7 +93,7 @@ impl<'c> Stream<'c> {
         self.start().await?;
         let (mut ticks, mut active) = (tokio::time::interval(STATUS_INTERVAL), Instant::now());
         loop {
-            let has_room = self.batch.len() < BATCH_RECORDS && self.batch_bytes < WRITE_BYTES;
+            let has_room = self.batch.len() < BATCH_RECORDS && self.batch_bytes < EVENT_BATCH_BYTES;
             tokio::select! {
                 biased;
                 _ = ticks.tick() => {
@@ -213,13 +212,13 @@ impl<'c> Stream<'c> {
         let sequence = if self.position.lsn == lsn { self.position.sequence + 1 } else { 0 };
         self.position = Position { commit_lsn, lsn, sequence };
         if self.position > self.resumed {
-            self.batch_bytes += crate::sink::memory_size(&record.value.value);
+            self.batch_bytes += record.value.value.memory_size();
             self.batch.push(record.at(self.capture.partition(), self.position.to_offset()));
         }
     }
 
     fn checkpoint(&mut self, lsn: i64) {
-        let count = self.outbox.sent + self.batch.len() as u64;
+        let count = self.outbox.sent() + self.batch.len() as u64;
         self.checkpoints.pop_back_if(|(last, _)| *last == count);
         // Dropping every other one only delays the slot.
         if self.checkpoints.len() == CHECKPOINTS_MAX {
@@ -229,7 +228,7 @@ impl<'c> Stream<'c> {
     }
 
     async fn report(&mut self, wants_reply: bool) -> Result<(), Error> {
-        let stored = *self.outbox.stored.borrow();
+        let stored = self.outbox.stored();
         while let Some((_, lsn)) = self.checkpoints.pop_front_if(|(count, _)| *count <= stored) {
             self.stored_lsn = self.stored_lsn.max(lsn);
         }

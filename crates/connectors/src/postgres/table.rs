@@ -2,13 +2,13 @@
 
 use std::sync::{Arc, LazyLock};
 
-use klamm_connect::data::{Schema, SchemaAndValue, Struct, Value};
-use klamm_connect::{Error, SourceRecord};
+use klamm_connect_api::data::{Schema, SchemaAndValue, Struct, Value};
+use klamm_connect_api::{Error, SourceRecord};
 
 use super::Capture;
 use super::columns::ColumnType;
 use super::pgoutput::{Cell, Relation, Row, malformed};
-use crate::source::topic_name;
+use crate::names::topic_name;
 
 static SOURCE: LazyLock<Schema> = LazyLock::new(|| {
     let texts = ["version", "connector", "name", "snapshot", "db", "schema", "table"];

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use klamm_connect::Error;
+use klamm_connect_api::Error;
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
 use super::catalog::qualified;

@@ -1,14 +1,13 @@
 //! One connection to a database of any dialect. Statements go out as text, and values come back as text.
 
 use futures_util::future::BoxFuture;
-use klamm_connect::config::{Config, ConfigDef, Setting};
-use klamm_connect::{Context, Error};
+use klamm_connect_api::config::{Config, ConfigDef, Setting};
+use klamm_connect_api::{Context, Error};
 use sqlx::{AssertSqlSafe, Column, ConnectOptions, Executor, Row, TypeInfo};
 use tokio::time::timeout;
 
 use super::dialect::Dialect;
 use crate::limits::{CONNECT_TIMEOUT, REQUEST_TIMEOUT};
-use crate::sink::is_data;
 
 pub(super) struct Database {
     pub(super) dialect: Dialect,
@@ -91,7 +90,7 @@ impl Database {
         let outcome = outcome.map_err(|error| self.classify(&error));
         let is_usable = match &outcome {
             Ok(_) => true,
-            Err(error) => is_data(error) && session.run("ROLLBACK".to_owned()).await.is_ok(),
+            Err(error) => error.is_data() && session.run("ROLLBACK".to_owned()).await.is_ok(),
         };
         self.session = is_usable.then_some(session);
         outcome

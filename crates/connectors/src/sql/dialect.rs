@@ -3,8 +3,8 @@
 //! Values are literals and not parameters, because PostgreSQL converts a literal to whatever type its column
 //! has, and because a whole batch then takes one round trip. The quoting holds in every mode of a server.
 
-use klamm_connect::Error;
-use klamm_connect::data::{Schema, Type, Value};
+use klamm_connect_api::Error;
+use klamm_connect_api::data::{Schema, Type, Value};
 
 use crate::change::Typed;
 use crate::types::{Kind, moment_text, to_hex};

@@ -1,8 +1,8 @@
 //! From a record to the cells of a row, by `pk.mode` and `pk.fields`.
 
-use klamm_connect::config::Config;
-use klamm_connect::data::Value;
-use klamm_connect::{Error, SinkRecord};
+use klamm_connect_api::config::Config;
+use klamm_connect_api::data::Value;
+use klamm_connect_api::{Error, SinkRecord};
 
 use super::dialect::Dialect;
 use crate::change::Typed;

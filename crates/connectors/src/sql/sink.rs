@@ -2,14 +2,14 @@
 
 use std::collections::{HashMap, HashSet};
 
-use klamm_connect::config::{Config, ConfigDef, Setting};
-use klamm_connect::{Context, Error, SinkRecord};
+use klamm_connect_api::config::{Config, ConfigDef, Setting};
+use klamm_connect_api::{Context, Error, SinkRecord, Writer};
 
 use super::database::Database;
 use super::dialect::TableName;
 use super::row::{Cell, KeyMode, Layout};
 use crate::change::Change;
-use crate::sink::{Writer, expand};
+use crate::names::expand;
 
 pub(crate) struct SqlSink {
     database: Database,

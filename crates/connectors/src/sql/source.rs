@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use klamm_connect::config::{Config, ConfigDef, Setting};
-use klamm_connect::data::{Map, Schema, Struct, Value, json};
-use klamm_connect::{Context, Error, SourceRecord, SourceTaskContext};
+use klamm_connect_api::config::{Config, ConfigDef, Setting};
+use klamm_connect_api::data::{Map, Schema, Struct, Value, json};
+use klamm_connect_api::{Context, Error, Outbox, Reader, SourceRecord, SourceTaskContext};
 
 use super::database::{Cells, Database, Rows};
 use super::dialect::{Dialect, TableName};
-use crate::source::{Outbox, Reader, topic_name};
+use crate::names::topic_name;
 use crate::types::Kind;
 
 pub(crate) struct SqlSource {

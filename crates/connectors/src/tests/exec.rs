@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::exec::{ExecSink, ExecSource};
-use crate::sink::Sink;
+use klamm_connect_api::WriterConnector;
 
 #[tokio::test]
 async fn a_command_continues_at_its_offset_and_its_failure_is_quoted() {
@@ -23,12 +23,12 @@ async fn a_refused_batch_is_narrowed_to_its_bad_record() {
         r#"command=all=$(cat); case $all in *bad*) exit 65;; esac; echo "$all" >> {}"#,
         out.path().display()
     );
-    let mut task = sink::<Sink<ExecSink>>(&command).await;
+    let mut task = sink::<WriterConnector<ExecSink>>(&command).await;
     assert_fails(
         deliver(&mut task, records(0, serde_json::json!(["a", "$(b)", "c", "bad", "d"]))).await,
         "offset 3 of t-0",
     );
     assert_eq!(std::fs::read_to_string(out).unwrap(), "a\n$(b)\nc\n");
-    let accepted = [(klamm_connect::TopicPartition::new("t", 0), 5)];
+    let accepted = [(klamm_connect_api::TopicPartition::new("t", 0), 5)];
     assert_eq!(task.pre_commit(accepted.into()).await.unwrap().into_values().collect::<Vec<_>>(), [3]);
 }

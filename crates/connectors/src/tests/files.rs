@@ -6,7 +6,7 @@ use std::path::Path;
 
 use super::*;
 use crate::files::{FileSink, FileSource};
-use crate::sink::Sink;
+use klamm_connect_api::WriterConnector;
 
 fn append(path: &Path, bytes: impl AsRef<[u8]>) {
     fs::File::options().create(true).append(true).open(path).unwrap().write_all(bytes.as_ref()).unwrap();
@@ -87,9 +87,10 @@ async fn random_text_survives_csv_out_and_in_across_rotations() {
 
     let folder = tempfile::tempdir().unwrap();
     let settings = format!("format=csv & file={}", folder.path().display());
-    let mut task =
-        sink::<Sink<FileSink>>(&format!("{settings}/${{topic}}.csv & batch.size=100 & rotate.bytes=100000"))
-            .await;
+    let mut task = sink::<WriterConnector<FileSink>>(&format!(
+        "{settings}/${{topic}}.csv & batch.size=100 & rotate.bytes=100000"
+    ))
+    .await;
     task.put(records(0, rows.clone().into())).await.unwrap();
     assert_eq!(fs::read_dir(&folder).unwrap().count(), 3);
     let read =

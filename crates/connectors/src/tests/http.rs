@@ -5,7 +5,7 @@ use tokio::sync::mpsc;
 
 use super::*;
 use crate::http::{HttpSink, Poller};
-use crate::sink::Sink;
+use klamm_connect_api::WriterConnector;
 
 /// Gives these answers and then 503. Returns the setting for its URL, and the requests as URI and body.
 async fn server(answers: &'static [(u16, &str)]) -> (String, mpsc::UnboundedReceiver<String>) {
@@ -25,7 +25,8 @@ async fn server(answers: &'static [(u16, &str)]) -> (String, mpsc::UnboundedRece
 #[tokio::test]
 async fn a_retry_repeats_only_the_failed_batch_and_retries_end() {
     let (url, mut requests) = server(&[(200, ""), (429, ""), (200, "")]).await;
-    let mut task = sink::<Sink<HttpSink>>(&format!("{url}/secret & batch.size=2 & max.retries=1")).await;
+    let mut task =
+        sink::<WriterConnector<HttpSink>>(&format!("{url}/secret & batch.size=2 & max.retries=1")).await;
     let batch = records(0, serde_json::json!([1, 2, 3]));
     assert!(task.put(batch.clone()).await.unwrap_err().is_retriable());
     task.put(batch.clone()).await.unwrap();

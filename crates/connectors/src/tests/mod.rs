@@ -12,14 +12,12 @@ mod types;
 
 use std::time::Duration;
 
-use klamm_connect::config::{Config, ConfigDef};
-use klamm_connect::data::{SchemaAndValue, json};
-use klamm_connect::{
-    Error, OffsetReader, SinkConnector, SinkRecord, SinkTask, SinkTaskContext, SourceRecord, SourceTask,
-    SourceTaskContext,
+use klamm_connect_api::config::{Config, ConfigDef};
+use klamm_connect_api::data::{SchemaAndValue, json};
+use klamm_connect_api::{
+    Error, OffsetReader, Reader, ReaderTask, SinkConnector, SinkRecord, SinkTask, SinkTaskContext,
+    SourceRecord, SourceTask, SourceTaskContext,
 };
-
-use crate::source::{Reader, ReaderTask};
 
 /// Parses `a=1 & b=2`.
 fn config(definition: ConfigDef, settings: &str) -> Config {

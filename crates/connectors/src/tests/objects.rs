@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::Path;
 
-use klamm_connect::TopicPartition;
-use klamm_connect::config::Report;
+use klamm_connect_api::TopicPartition;
+use klamm_connect_api::config::Report;
 use serde_json::json as j;
 
 use super::*;

@@ -1,9 +1,9 @@
 //! The SQL sink writes to SQLite, and the SQL source reads it back.
 
+use klamm_connect_api::WriterConnector;
 use serde_json::json as j;
 
 use super::*;
-use crate::sink::Sink;
 use crate::sql::{SqlSink, SqlSource};
 
 const MIRROR: &str =
@@ -24,12 +24,20 @@ async fn rows_are_upserted_and_deleted_and_text_stays_text() {
         j!([{ "id": 1, "n": 0.5 }, { "id": 2, "n": null }, { "id": 1, "n": 1.5 }, last, { "id": 2 }]),
     );
     batch[4].value = SchemaAndValue::null();
-    assert_fails(sink::<Sink<SqlSink>>(&url).await.put(batch.clone()).await, "the table `t` does not exist");
     assert_fails(
-        deliver(&mut sink::<Sink<SqlSink>>(&format!("{url} & {MIRROR}")).await, batch.clone()).await,
+        sink::<WriterConnector<SqlSink>>(&url).await.put(batch.clone()).await,
+        "the table `t` does not exist",
+    );
+    assert_fails(
+        deliver(&mut sink::<WriterConnector<SqlSink>>(&format!("{url} & {MIRROR}")).await, batch.clone())
+            .await,
         "auto.evolve=true",
     );
-    sink::<Sink<SqlSink>>(&format!("{url} & {MIRROR} & auto.evolve=true")).await.put(batch).await.unwrap();
+    sink::<WriterConnector<SqlSink>>(&format!("{url} & {MIRROR} & auto.evolve=true"))
+        .await
+        .put(batch)
+        .await
+        .unwrap();
 
     let mut task = source::<SqlSource>(
         &format!("{url} & tables=t & mode=incrementing & incrementing.column.name=id"),
@@ -47,7 +55,7 @@ async fn a_page_that_ends_within_one_timestamp_loses_no_row() {
         .zip(0..)
         .map(|(day, id)| j!({ "id": id, "at": format!("2020-01-0{day} 00:00:00") }))
         .collect();
-    sink::<Sink<SqlSink>>(&format!("{url} & {MIRROR}"))
+    sink::<WriterConnector<SqlSink>>(&format!("{url} & {MIRROR}"))
         .await
         .put(records(0, rows.clone().into()))
         .await

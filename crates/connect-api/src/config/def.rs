@@ -1,0 +1,345 @@
+//! What settings a plug-in accepts.
+
+use std::fmt;
+use std::sync::Arc;
+
+use super::{HIDDEN, Settings, parse};
+use crate::Error;
+
+/// The settings that a plug-in accepts, in the order in which tools show them.
+#[derive(Debug, Clone, Default)]
+pub struct ConfigDef {
+    settings: Vec<Setting>,
+}
+
+/// What a setting's text is read as.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub enum Kind {
+    Boolean,
+    String,
+    Int,
+    Short,
+    Long,
+    Double,
+    /// Texts between commas.
+    List,
+    /// The class name of a plug-in.
+    Class,
+    /// A text that is never shown.
+    Password,
+}
+
+impl Kind {
+    /// Kafka's name in capitals.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Boolean => "BOOLEAN",
+            Self::String => "STRING",
+            Self::Int => "INT",
+            Self::Short => "SHORT",
+            Self::Long => "LONG",
+            Self::Double => "DOUBLE",
+            Self::List => "LIST",
+            Self::Class => "CLASS",
+            Self::Password => "PASSWORD",
+        }
+    }
+}
+
+/// How much a setting matters to most users.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub enum Importance {
+    High,
+    Medium,
+    Low,
+}
+
+impl Importance {
+    /// Kafka's name in capitals.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::High => "HIGH",
+            Self::Medium => "MEDIUM",
+            Self::Low => "LOW",
+        }
+    }
+}
+
+/// How wide a form's field should be.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub enum Width {
+    None,
+    Short,
+    Medium,
+    Long,
+}
+
+impl Width {
+    /// Kafka's name in capitals.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::None => "NONE",
+            Self::Short => "SHORT",
+            Self::Medium => "MEDIUM",
+            Self::Long => "LONG",
+        }
+    }
+}
+
+/// Says what is wrong with a value; it is called with `None` where there is none.
+type Check = Arc<dyn Fn(Option<&str>) -> Result<(), String> + Send + Sync>;
+
+/// One setting: required, unless it has a default or is optional.
+#[derive(Clone)]
+pub struct Setting {
+    #[doc(hidden)]
+    pub name: String,
+    #[doc(hidden)]
+    pub kind: Kind,
+    #[doc(hidden)]
+    pub is_required: bool,
+    pub(crate) default: Option<String>,
+    #[doc(hidden)]
+    pub importance: Importance,
+    #[doc(hidden)]
+    pub doc: String,
+    #[doc(hidden)]
+    pub group: Option<String>,
+    #[doc(hidden)]
+    pub order: i32,
+    #[doc(hidden)]
+    pub width: Width,
+    #[doc(hidden)]
+    pub display_name: String,
+    pub(crate) recommended: Vec<String>,
+    pub(crate) checks: Vec<Check>,
+}
+
+macro_rules! kinds {
+    ($($method:ident $kind:ident $what:literal),*) => {
+        $(
+            #[doc = concat!("A setting that holds ", $what, ".")]
+            pub fn $method(name: impl Into<String>) -> Self {
+                Self::new(name, Kind::$kind)
+            }
+        )*
+    };
+}
+
+impl Setting {
+    kinds!(boolean Boolean "`true` or `false`", string String "text", int Int "an integer of 32 bits",
+        short Short "an integer of 16 bits", long Long "an integer of 64 bits", double Double "a number",
+        list List "texts between commas", class Class "the name of a plug-in",
+        password Password "a text that is never shown");
+
+    /// A required setting of this kind.
+    pub fn new(name: impl Into<String>, kind: Kind) -> Self {
+        let name = name.into();
+        Self {
+            display_name: name.clone(),
+            name,
+            kind,
+            is_required: true,
+            default: None,
+            importance: Importance::Medium,
+            doc: String::new(),
+            group: None,
+            order: -1,
+            width: Width::None,
+            recommended: Vec::new(),
+            checks: Vec::new(),
+        }
+    }
+
+    /// The same, but it may be missing, and then there is no value.
+    #[must_use]
+    pub fn optional(self) -> Self {
+        Self { is_required: false, ..self }
+    }
+
+    /// The same with a value for those who do not set it.
+    #[must_use]
+    pub fn default(self, value: impl Into<String>) -> Self {
+        Self { is_required: false, default: Some(value.into()), ..self }
+    }
+
+    /// The same with a description: what it is for, in a sentence or two.
+    #[must_use]
+    pub fn doc(self, doc: impl Into<String>) -> Self {
+        Self { doc: doc.into(), ..self }
+    }
+
+    /// The same with another importance; medium is what it has from the start.
+    #[must_use]
+    pub fn importance(self, importance: Importance) -> Self {
+        Self { importance, ..self }
+    }
+
+    /// The same in a group of a form: its name, the place in it, the field's width and its label.
+    #[must_use]
+    pub fn shown(self, group: &str, order: i32, width: Width, display_name: &str) -> Self {
+        Self { group: Some(group.to_owned()), order, width, display_name: display_name.to_owned(), ..self }
+    }
+
+    /// The same with values that tools propose.
+    #[must_use]
+    pub fn recommended(self, values: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        Self { recommended: values.into_iter().map(Into::into).collect(), ..self }
+    }
+
+    /// The same with a check, which says what is wrong with a value. It sees only values that are of the
+    /// setting's kind.
+    #[must_use]
+    pub fn check(self, check: impl Fn(&str) -> Result<(), String> + Send + Sync + 'static) -> Self {
+        self.check_any(move |value| value.map_or(Ok(()), &check))
+    }
+
+    /// The same with a check that also sees that there is no value.
+    #[must_use]
+    pub fn check_any(
+        self,
+        check: impl Fn(Option<&str>) -> Result<(), String> + Send + Sync + 'static,
+    ) -> Self {
+        let plain = Self::new(&self.name, self.kind);
+        self.check_whole(move |value| {
+            check(value).map_err(|problem| {
+                let shown = value.map_or_else(|| "null".to_owned(), |text| plain.shown_value(text));
+                Error::invalid_value(&plain.name, &shown, problem).to_string()
+            })
+        })
+    }
+
+    /// The same with a check that returns the whole message, without `Invalid value` before it.
+    #[must_use]
+    pub fn check_whole(
+        mut self,
+        check: impl Fn(Option<&str>) -> Result<(), String> + Send + Sync + 'static,
+    ) -> Self {
+        self.checks.push(Arc::new(check));
+        self
+    }
+
+    /// The same, limited to these values.
+    #[must_use]
+    pub fn one_of(self, values: &'static [&'static str]) -> Self {
+        self.check_any(move |value| match value.is_some_and(|value| values.contains(&value)) {
+            true => Ok(()),
+            false => Err(format!("String must be one of: {}", values.join(", "))),
+        })
+    }
+
+    /// The same, limited to numbers from `min` on.
+    #[must_use]
+    pub fn at_least(self, min: i64) -> Self {
+        self.check_any(move |value| match value.map(str::parse::<f64>) {
+            None => Err("Value must be non-null".to_owned()),
+            Some(Ok(number)) if number < min as f64 => Err(format!("Value must be at least {min}")),
+            _ => Ok(()),
+        })
+    }
+
+    /// The same, but its text may not be empty.
+    #[must_use]
+    pub fn non_empty(self) -> Self {
+        self.check(|value| if value.is_empty() { Err("String must be non-empty".to_owned()) } else { Ok(()) })
+    }
+
+    /// The setting's name.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    #[doc(hidden)]
+    pub fn default_text(&self) -> Option<&str> {
+        self.default.as_deref()
+    }
+}
+
+impl fmt::Debug for Setting {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.name, self.kind.name())
+    }
+}
+
+impl ConfigDef {
+    /// No settings yet.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// The same with one more setting. One of the same name is replaced where it stands.
+    #[must_use]
+    pub fn define(mut self, setting: Setting) -> Self {
+        match self.settings.iter_mut().find(|known| known.name == setting.name) {
+            Some(known) => *known = setting,
+            None => self.settings.push(setting),
+        }
+        self
+    }
+
+    /// The same with all settings of another definition.
+    #[must_use]
+    pub fn and(self, other: Self) -> Self {
+        other.settings.into_iter().fold(self, Self::define)
+    }
+
+    /// All settings in their order.
+    pub fn settings(&self) -> &[Setting] {
+        &self.settings
+    }
+
+    /// The setting of this name.
+    pub fn setting(&self, name: &str) -> Option<&Setting> {
+        self.settings.iter().find(|setting| setting.name == name)
+    }
+
+    /// Whether the setting of this name is of [`Kind::Password`].
+    pub fn is_password(&self, name: &str) -> bool {
+        self.setting(name).is_some_and(|setting| setting.kind == Kind::Password)
+    }
+
+    /// Fails with the first setting that is missing or wrong.
+    pub fn check(&self, settings: &Settings) -> Result<(), Error> {
+        for setting in &self.settings {
+            let given = settings.get(&setting.name).map(String::as_str);
+            let value = setting.read(given).map_err(Error::config)?;
+            setting.run_checks(value.as_deref()).map_err(Error::config)?;
+        }
+        Ok(())
+    }
+}
+
+impl Setting {
+    /// The given text or the default in its plain form: numbers without blanks, lists without blanks around
+    /// items.
+    pub(crate) fn read(&self, given: Option<&str>) -> Result<Option<String>, String> {
+        match given.or(self.default_text()) {
+            Some(text) => parse::normal(self.kind, text).map(Some).map_err(|problem| {
+                format!("Invalid value {} for configuration {}: {problem}", self.shown_value(text), self.name)
+            }),
+            None if self.is_required => {
+                Err(format!("Missing required configuration \"{}\" which has no default value.", self.name))
+            }
+            None => Ok(None),
+        }
+    }
+
+    pub(crate) fn shown_value(&self, text: &str) -> String {
+        match self.kind {
+            Kind::Password => HIDDEN.to_owned(),
+            Kind::List => format!("[{}]", text.replace(',', ", ")),
+            _ => text.to_owned(),
+        }
+    }
+
+    /// Returns the message of the first check that fails. An optional setting without a value passes.
+    pub(crate) fn run_checks(&self, value: Option<&str>) -> Result<(), String> {
+        if value.is_none() && !self.is_required && self.default.is_none() {
+            return Ok(());
+        }
+        self.checks.iter().try_for_each(|check| check(value))
+    }
+}

@@ -1,0 +1,75 @@
+//! Settings: what a plug-in accepts ([`ConfigDef`]), and what it was given ([`Config`]).
+
+mod def;
+pub(crate) mod parse;
+mod secrets;
+mod validate;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+pub use self::def::{ConfigDef, Importance, Kind, Setting, Width};
+pub use self::parse::FromSetting;
+pub use self::secrets::{HIDDEN, Secrets, is_secret};
+pub use self::validate::{ConfigValue, Report};
+use crate::Error;
+pub use crate::transforms::patterns::whole as whole_pattern;
+
+/// Settings as they were written: names and values.
+pub type Settings = BTreeMap<String, String>;
+
+/// What a plug-in was given, with the defaults of what it defines. Cheap to clone. Its `Debug` hides secrets.
+#[derive(Clone)]
+pub struct Config {
+    definition: Arc<ConfigDef>,
+    settings: Arc<Settings>,
+}
+
+impl Config {
+    /// Settings for a plug-in that accepts `definition`. Fails with the first setting that is missing or
+    /// wrong.
+    pub fn new(definition: ConfigDef, settings: Settings) -> Result<Self, Error> {
+        definition.check(&settings)?;
+        Ok(Self { definition: Arc::new(definition), settings: Arc::new(settings) })
+    }
+
+    /// A setting's value, or its default. `Option` stands for settings that may be missing.
+    ///
+    /// Settings that are not defined can be read too: a task is given what its connector's `task_configs`
+    /// wrote.
+    ///
+    /// ```
+    /// use klamm_connect_api::config::{Config, ConfigDef, Setting};
+    ///
+    /// let definition = ConfigDef::new().define(Setting::int("batch.size").default("2000"));
+    /// let config = Config::new(definition, [("file".to_owned(), "a.log".to_owned())].into())?;
+    /// assert_eq!(config.get::<usize>("batch.size")?, 2000);
+    /// assert_eq!(config.get::<Option<String>>("topic")?, None);
+    /// # Ok::<(), klamm_connect_api::Error>(())
+    /// ```
+    pub fn get<T: FromSetting>(&self, name: &str) -> Result<T, Error> {
+        let given = self.settings.get(name).map(String::as_str);
+        let default = || self.definition.setting(name).and_then(|setting| setting.default_text());
+        T::from_setting(name, given.or_else(default))
+    }
+
+    /// All settings as they were written, without defaults.
+    pub fn settings(&self) -> &Settings {
+        &self.settings
+    }
+
+    /// The settings whose names begin with `prefix`, without it.
+    pub fn with_prefix(&self, prefix: &str) -> Settings {
+        let matching =
+            self.settings.range(prefix.to_owned()..).take_while(|(name, _)| name.starts_with(prefix));
+        matching.map(|(name, value)| (name[prefix.len()..].to_owned(), value.clone())).collect()
+    }
+}
+
+impl fmt::Debug for Config {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let secrets = Secrets::of(&self.settings, |name| self.definition.is_password(name));
+        f.debug_tuple("Config").field(secrets.shown()).finish()
+    }
+}

@@ -1,0 +1,169 @@
+//! Exact decimals: an integer of any size and the place of its point.
+
+use std::fmt;
+use std::str::FromStr;
+
+use num_bigint::{BigInt, Sign};
+
+use crate::Error;
+
+/// An exact decimal: `unscaled` divided by ten to the power of `scale`.
+///
+/// ```
+/// use klamm_connect_api::data::Decimal;
+///
+/// let price: Decimal = "12.50".parse()?;
+/// assert_eq!((price.scale(), price.to_string()), (2, "12.50".to_owned()));
+/// # Ok::<(), klamm_connect_api::Error>(())
+/// ```
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Decimal {
+    unscaled: BigInt,
+    scale: i32,
+}
+
+/// Digits that a text may have, its exponent written out. Beyond that it is an attack on memory, not a
+/// number.
+const DIGITS_MAX: i64 = 100_000;
+
+impl Decimal {
+    /// `unscaled` divided by ten to the power of `scale`.
+    pub fn new(unscaled: impl Into<BigInt>, scale: i32) -> Self {
+        Self { unscaled: unscaled.into(), scale }
+    }
+
+    /// From Kafka's stored form: the unscaled number's two's complement, most significant byte first.
+    pub fn from_bytes(bytes: &[u8], scale: i32) -> Self {
+        Self { unscaled: BigInt::from_signed_bytes_be(bytes), scale }
+    }
+
+    /// The unscaled number's two's complement, most significant byte first.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        self.unscaled.to_signed_bytes_be()
+    }
+
+    /// How many digits stand after the point.
+    pub fn scale(&self) -> i32 {
+        self.scale
+    }
+
+    /// The number without its point.
+    pub fn unscaled(&self) -> &BigInt {
+        &self.unscaled
+    }
+
+    /// The same number with another scale; `None` if digits would be lost.
+    pub fn with_scale(&self, scale: i32) -> Option<Self> {
+        let more = i64::from(scale) - i64::from(self.scale);
+        if more.abs() > DIGITS_MAX {
+            return None;
+        }
+        let factor = BigInt::from(10).pow(more.unsigned_abs() as u32);
+        if more >= 0 {
+            return Some(Self { unscaled: &self.unscaled * factor, scale });
+        }
+        let whole = &self.unscaled / &factor;
+        (&whole * &factor == self.unscaled).then_some(Self { unscaled: whole, scale })
+    }
+
+    /// The number without what stands after the point.
+    pub fn to_integer(&self) -> BigInt {
+        let power = BigInt::from(10).pow(self.scale.unsigned_abs().min(DIGITS_MAX as u32));
+        if self.scale >= 0 { &self.unscaled / power } else { &self.unscaled * power }
+    }
+
+    /// The nearest double.
+    pub fn to_f64(&self) -> f64 {
+        format!("{}e{}", self.unscaled, -i64::from(self.scale)).parse().unwrap_or(f64::NAN)
+    }
+
+    /// The number without an exponent, as in `0.00000012`, unless that takes more than 100,000 zeros.
+    pub fn to_plain_string(&self) -> String {
+        let (sign, digits) = self.digits();
+        if i64::from(self.scale).abs() > DIGITS_MAX {
+            return format!("{sign}{digits}E{:+}", -i64::from(self.scale));
+        }
+        if self.scale <= 0 {
+            let zeros = if digits == "0" { 0 } else { self.scale.unsigned_abs() as usize };
+            return format!("{sign}{digits}{}", "0".repeat(zeros));
+        }
+        let scale = self.scale as usize;
+        let padded = format!("{digits:0>width$}", width = scale + 1);
+        let point = padded.len() - scale;
+        format!("{sign}{}.{}", &padded[..point], &padded[point..])
+    }
+
+    fn digits(&self) -> (&'static str, String) {
+        let sign = if self.unscaled.sign() == Sign::Minus { "-" } else { "" };
+        (sign, self.unscaled.magnitude().to_string())
+    }
+}
+
+/// As Java prints it: with an exponent if the number is very small or its scale negative.
+impl fmt::Display for Decimal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (sign, digits) = self.digits();
+        let exponent = digits.len() as i64 - 1 - i64::from(self.scale);
+        if self.scale >= 0 && exponent >= -6 {
+            return f.write_str(&self.to_plain_string());
+        }
+        let point = if digits.len() > 1 { "." } else { "" };
+        write!(f, "{sign}{}{point}{}", &digits[..1], &digits[1..])?;
+        if exponent == 0 { Ok(()) } else { write!(f, "E{exponent:+}") }
+    }
+}
+
+impl FromStr for Decimal {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<Self, Error> {
+        parse(text).ok_or_else(|| Error::data(format!("{text:?} is not a decimal number")))
+    }
+}
+
+fn parse(text: &str) -> Option<Decimal> {
+    let (mantissa, exponent) = match text.find(['e', 'E']) {
+        Some(at) => (&text[..at], text[at + 1..].parse::<i32>().ok()?),
+        None => (text, 0),
+    };
+    let unsigned = mantissa.strip_prefix(['-', '+']).unwrap_or(mantissa);
+    let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
+    let digits = format!("{whole}{fraction}");
+    if digits.is_empty()
+        || !digits.bytes().all(|byte| byte.is_ascii_digit())
+        || digits.len() as i64 > DIGITS_MAX
+    {
+        return None;
+    }
+    let unscaled: BigInt = digits.parse().ok()?;
+    let scale = i32::try_from(fraction.len() as i64 - i64::from(exponent)).ok()?;
+    Some(Decimal { unscaled: if mantissa.starts_with('-') { -unscaled } else { unscaled }, scale })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn texts_are_those_of_java() {
+        let cases = [
+            ("12.50", "12.50", "12.50"),
+            ("-0.05", "-0.05", "-0.05"),
+            ("1E+3", "1E+3", "1000"),
+            ("1.5e3", "1.5E+3", "1500"),
+            ("0.0000001", "1E-7", "0.0000001"),
+            ("0", "0", "0"),
+        ];
+        for (text, shown, plain) in cases {
+            let decimal: Decimal = text.parse().unwrap();
+            assert_eq!(
+                (decimal.to_string(), decimal.to_plain_string()),
+                (shown.to_owned(), plain.to_owned())
+            );
+            assert_eq!(Decimal::from_bytes(&decimal.to_bytes(), decimal.scale()), decimal);
+        }
+        for text in ["", "-", ".", "1x", "1e", "0x5", "1e99999999999"] {
+            assert!(text.parse::<Decimal>().is_err(), "{text:?} is no number");
+        }
+    }
+}

@@ -1,0 +1,377 @@
+//! Schemas: a type with a name, a version, a default and whatever else describes it.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::{Arc, LazyLock};
+
+use super::Value;
+use crate::Error;
+
+/// The exception for a schema that cannot be built.
+pub(crate) const SCHEMA_BUILDER: &str = "org.apache.kafka.connect.errors.SchemaBuilderException";
+
+/// Name of the logical type for calendar days: an int32 of days since 1970.
+pub const DATE: &str = "org.apache.kafka.connect.data.Date";
+/// Name of the logical type for times of day: an int32 of milliseconds since midnight.
+pub const TIME: &str = "org.apache.kafka.connect.data.Time";
+/// Name of the logical type for moments: an int64 of milliseconds since 1970, UTC.
+pub const TIMESTAMP: &str = "org.apache.kafka.connect.data.Timestamp";
+/// Name of the logical type for exact decimals: bytes, with the parameter `scale`.
+pub const DECIMAL: &str = "org.apache.kafka.connect.data.Decimal";
+
+/// What a value physically is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[allow(missing_docs)]
+pub enum Type {
+    Int8,
+    Int16,
+    Int32,
+    Int64,
+    Float32,
+    Float64,
+    Boolean,
+    String,
+    Bytes,
+    Array,
+    Map,
+    Struct,
+}
+
+impl Type {
+    /// Returns the type with this [name](Type::name).
+    pub fn named(name: &str) -> Option<Self> {
+        let numbers = [Self::Int8, Self::Int16, Self::Int32, Self::Int64, Self::Float32, Self::Float64];
+        let others = [Self::Boolean, Self::String, Self::Bytes, Self::Array, Self::Map, Self::Struct];
+        numbers.into_iter().chain(others).find(|kind| kind.name() == name)
+    }
+
+    /// The name in lower case, as in `int32`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Int8 => "int8",
+            Self::Int16 => "int16",
+            Self::Int32 => "int32",
+            Self::Int64 => "int64",
+            Self::Float32 => "float32",
+            Self::Float64 => "float64",
+            Self::Boolean => "boolean",
+            Self::String => "string",
+            Self::Bytes => "bytes",
+            Self::Array => "array",
+            Self::Map => "map",
+            Self::Struct => "struct",
+        }
+    }
+
+    /// Whether it holds no other values.
+    pub fn is_primitive(self) -> bool {
+        !matches!(self, Self::Array | Self::Map | Self::Struct)
+    }
+}
+
+impl fmt::Display for Type {
+    /// Kafka's errors name types in capitals.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.name().to_uppercase())
+    }
+}
+
+/// A schema. Cheap to clone; its methods that take `self` build a changed one.
+///
+/// ```
+/// use klamm_connect_api::data::Schema;
+///
+/// let person = Schema::structure()
+///     .named("person")
+///     .field("name", Schema::string())
+///     .field("age", Schema::int32().optional());
+/// assert_eq!(person.fields().len(), 2);
+/// ```
+#[derive(Clone)]
+pub struct Schema(Arc<Definition>);
+
+impl PartialEq for Schema {
+    fn eq(&self, other: &Self) -> bool {
+        self.is_same(other) || self.0 == other.0
+    }
+}
+
+/// A field of a struct.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Field {
+    /// Its name.
+    pub name: String,
+    /// Its schema.
+    pub schema: Schema,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+struct Definition {
+    kind: Type,
+    is_optional: bool,
+    default: Option<Value>,
+    name: Option<String>,
+    version: Option<i32>,
+    doc: Option<String>,
+    parameters: BTreeMap<String, String>,
+    fields: Vec<Field>,
+    /// Keys of a map.
+    keys: Option<Schema>,
+    /// Values of a map, items of an array.
+    values: Option<Schema>,
+}
+
+macro_rules! primitives {
+    ($($method:ident $kind:ident),*) => {
+        $(
+            #[doc = concat!("A required `", stringify!($method), "`.")]
+            pub fn $method() -> Self {
+                static SCHEMA: LazyLock<Schema> = LazyLock::new(|| Schema::new(Type::$kind));
+                SCHEMA.clone()
+            }
+        )*
+    };
+}
+
+impl Schema {
+    primitives!(
+        int8 Int8, int16 Int16, int32 Int32, int64 Int64, float32 Float32, float64 Float64, boolean Boolean,
+        string String, bytes Bytes
+    );
+
+    /// A required value of this type. Arrays and maps made like this say nothing of what they hold.
+    pub fn new(kind: Type) -> Self {
+        Self(Arc::new(Definition {
+            kind,
+            is_optional: false,
+            default: None,
+            name: None,
+            version: None,
+            doc: None,
+            parameters: BTreeMap::new(),
+            fields: Vec::new(),
+            keys: None,
+            values: None,
+        }))
+    }
+
+    /// A struct without fields; add them with [`Schema::field`].
+    pub fn structure() -> Self {
+        Self::new(Type::Struct)
+    }
+
+    /// An array of such items.
+    pub fn array(items: Self) -> Self {
+        Self::new(Type::Array).changed(|definition| definition.values = Some(items))
+    }
+
+    /// A map from such keys to such values.
+    pub fn map(keys: Self, values: Self) -> Self {
+        Self::new(Type::Map).changed(|definition| {
+            definition.keys = Some(keys);
+            definition.values = Some(values);
+        })
+    }
+
+    /// A calendar day; its values are [`Value::Date`].
+    pub fn date() -> Self {
+        Self::int32().named(DATE).version(1)
+    }
+
+    /// A time of day; its values are [`Value::Time`].
+    pub fn time() -> Self {
+        Self::int32().named(TIME).version(1)
+    }
+
+    /// A moment; its values are [`Value::Timestamp`].
+    pub fn timestamp() -> Self {
+        Self::int64().named(TIMESTAMP).version(1)
+    }
+
+    /// An exact decimal with this many digits after the point; its values are [`Value::Decimal`].
+    pub fn decimal(scale: i32) -> Self {
+        Self::bytes().named(DECIMAL).version(1).parameter("scale", scale.to_string())
+    }
+
+    /// The same, but null is allowed.
+    #[must_use]
+    pub fn optional(self) -> Self {
+        self.set_optional(true)
+    }
+
+    /// The same, optional or not.
+    #[must_use]
+    pub fn set_optional(self, is_optional: bool) -> Self {
+        self.changed(|definition| definition.is_optional = is_optional)
+    }
+
+    /// The same with a value that stands in for null.
+    #[must_use]
+    pub fn with_default(self, value: impl Into<Value>) -> Self {
+        let value = value.into();
+        self.changed(|definition| definition.default = Some(value))
+    }
+
+    /// The same with a name.
+    #[must_use]
+    pub fn named(self, name: impl Into<String>) -> Self {
+        let name = name.into();
+        self.changed(|definition| definition.name = Some(name))
+    }
+
+    /// The same with a version.
+    #[must_use]
+    pub fn version(self, version: i32) -> Self {
+        self.changed(|definition| definition.version = Some(version))
+    }
+
+    /// The same with a description.
+    #[must_use]
+    pub fn doc(self, doc: impl Into<String>) -> Self {
+        let doc = doc.into();
+        self.changed(|definition| definition.doc = Some(doc))
+    }
+
+    /// The same with one more parameter.
+    #[must_use]
+    pub fn parameter(self, name: impl Into<String>, value: impl Into<String>) -> Self {
+        let (name, value) = (name.into(), value.into());
+        self.changed(|definition| drop(definition.parameters.insert(name, value)))
+    }
+
+    /// The same struct with one more field.
+    #[must_use]
+    pub fn field(self, name: impl Into<String>, schema: Self) -> Self {
+        let name = name.into();
+        self.changed(|definition| definition.fields.push(Field { name, schema }))
+    }
+
+    /// Adds a field whose name comes from a user. Fails if the name is empty or taken.
+    pub fn try_field(self, name: &str, schema: Self) -> Result<Self, Error> {
+        if name.is_empty() {
+            return Err(Error::of_class(SCHEMA_BUILDER, "fieldName cannot be null."));
+        }
+        if self.field_index(name).is_some() {
+            let message = format!("Cannot create field because of field name duplication {name}");
+            return Err(Error::of_class(SCHEMA_BUILDER, message));
+        }
+        Ok(self.field(name, schema))
+    }
+
+    /// Sets a default that comes from a user. Fails if it does not fit the schema.
+    pub(crate) fn try_default(self, value: Value) -> Result<Self, Error> {
+        let invalid = |error| Error::of_class(SCHEMA_BUILDER, "Invalid default value").caused_by(error);
+        super::validate(None, &self, &value).map_err(invalid)?;
+        Ok(if value.is_null() { self } else { self.with_default(value) })
+    }
+
+    /// A map with such keys, whose values may be of any type.
+    pub fn map_of_keys(keys: Self) -> Self {
+        Self::new(Type::Map).changed(|definition| definition.keys = Some(keys))
+    }
+
+    /// Returns a required schema of this type with only the name, version, description and parameters of
+    /// `self`.
+    pub(crate) fn described_as(&self, kind: Type) -> Self {
+        Self::new(kind).changed(|definition| {
+            definition.name.clone_from(&self.0.name);
+            definition.version = self.0.version;
+            definition.doc.clone_from(&self.0.doc);
+            definition.parameters.clone_from(&self.0.parameters);
+        })
+    }
+
+    /// Whether a struct belongs to this schema. The default is older than the schema that holds it, so its
+    /// own differs.
+    pub(crate) fn describes(&self, value: &super::Struct) -> bool {
+        value.schema() == self || self.default_value().and_then(Value::as_struct) == Some(value)
+    }
+
+    fn changed(mut self, change: impl FnOnce(&mut Definition)) -> Self {
+        change(Arc::make_mut(&mut self.0));
+        self
+    }
+
+    /// The physical type.
+    pub fn kind(&self) -> Type {
+        self.0.kind
+    }
+
+    /// Whether null is allowed.
+    pub fn is_optional(&self) -> bool {
+        self.0.is_optional
+    }
+
+    /// What stands in for null.
+    pub fn default_value(&self) -> Option<&Value> {
+        self.0.default.as_ref()
+    }
+
+    /// The name, which for logical types says what the value means.
+    pub fn name(&self) -> Option<&str> {
+        self.0.name.as_deref()
+    }
+
+    /// The version, if it has one.
+    pub fn schema_version(&self) -> Option<i32> {
+        self.0.version
+    }
+
+    /// The description.
+    pub fn documentation(&self) -> Option<&str> {
+        self.0.doc.as_deref()
+    }
+
+    /// Further properties, such as a decimal's `scale`.
+    pub fn parameters(&self) -> &BTreeMap<String, String> {
+        &self.0.parameters
+    }
+
+    /// The fields of a struct, in their order.
+    pub fn fields(&self) -> &[Field] {
+        &self.0.fields
+    }
+
+    /// Where the field of this name stands in a struct.
+    pub fn field_index(&self, name: &str) -> Option<usize> {
+        self.0.fields.iter().position(|field| field.name == name)
+    }
+
+    /// The schema of the field of this name.
+    pub fn field_schema(&self, name: &str) -> Option<&Self> {
+        self.field_index(name).map(|index| &self.0.fields[index].schema)
+    }
+
+    /// The schema of a map's keys.
+    pub fn key_schema(&self) -> Option<&Self> {
+        self.0.keys.as_ref()
+    }
+
+    /// The schema of a map's values or an array's items.
+    pub fn value_schema(&self) -> Option<&Self> {
+        self.0.values.as_ref()
+    }
+
+    /// Whether both are the same object, so that what was worked out for one holds for the other.
+    pub fn is_same(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+
+    /// The digits after the point of a decimal schema.
+    pub fn scale(&self) -> Option<i32> {
+        self.0.parameters.get("scale")?.parse().ok()
+    }
+}
+
+impl fmt::Debug for Schema {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.kind().name())?;
+        if let Some(name) = self.name() {
+            write!(f, " {name}")?;
+        }
+        if !self.fields().is_empty() {
+            f.debug_map().entries(self.fields().iter().map(|field| (&field.name, &field.schema))).finish()?;
+        }
+        f.write_str(if self.is_optional() { "?" } else { "" })
+    }
+}

@@ -1,0 +1,169 @@
+//! Errors of connectors, converters and transforms.
+//!
+//! An error has the name of the Java exception that Kafka Connect would throw, because dead-letter headers,
+//! statuses and tools that read them contain it. What decides is only whether an error
+//! [`is_retriable`](Error::is_retriable).
+
+use std::fmt;
+
+/// Why something failed. Made of a message with [`Error::new`], or of another error with `?` and
+/// [`Context::context`].
+#[derive(Debug, Clone, PartialEq)]
+pub struct Error {
+    class: &'static str,
+    message: Option<String>,
+    cause: Option<Box<Error>>,
+}
+
+const CONNECT: &str = "org.apache.kafka.connect.errors.ConnectException";
+const DATA: &str = "org.apache.kafka.connect.errors.DataException";
+const RETRIABLE: &str = "org.apache.kafka.connect.errors.RetriableException";
+const CONFIG: &str = "org.apache.kafka.common.config.ConfigException";
+
+impl Error {
+    /// Something does not work, and trying again right away would not help.
+    pub fn new(message: impl Into<String>) -> Self {
+        Self::of_class(CONNECT, message)
+    }
+
+    /// Something does not work now and may work soon: a sink's `put` is called again with the same records, a
+    /// source's `poll` is called again.
+    pub fn retriable(message: impl Into<String>) -> Self {
+        Self::of_class(RETRIABLE, message)
+    }
+
+    /// A record holds what it should not.
+    pub fn data(message: impl Into<String>) -> Self {
+        Self::of_class(DATA, message)
+    }
+
+    /// A setting is missing or wrong.
+    pub fn config(message: impl Into<String>) -> Self {
+        Self::of_class(CONFIG, message)
+    }
+
+    /// A setting has a value that it cannot have.
+    pub fn invalid_value(name: &str, value: &str, message: impl fmt::Display) -> Self {
+        Self::config(format!("Invalid value {value} for configuration {name}: {message}"))
+    }
+
+    /// An error with the name of a Java exception, package included.
+    pub fn of_class(class: &'static str, message: impl Into<String>) -> Self {
+        Self { class, message: Some(message.into()), cause: None }
+    }
+
+    /// The same with what led to it.
+    #[must_use]
+    pub fn caused_by(mut self, cause: impl Into<Self>) -> Self {
+        self.cause = Some(Box::new(cause.into()));
+        self
+    }
+
+    /// Whether the same may work when it is tried again.
+    pub fn is_retriable(&self) -> bool {
+        self.class == RETRIABLE
+    }
+
+    /// Whether a record is at fault, and not the connector or the other system.
+    pub fn is_data(&self) -> bool {
+        self.class == DATA
+    }
+
+    /// The name of the Java exception, package included.
+    pub fn class(&self) -> &'static str {
+        self.class
+    }
+
+    /// The message alone, without what led to it.
+    pub fn message(&self) -> &str {
+        self.message.as_deref().unwrap_or("null")
+    }
+
+    /// What led to it.
+    pub fn cause(&self) -> Option<&Self> {
+        self.cause.as_deref()
+    }
+
+    /// All of it as a status shows it: one line for each error of the chain.
+    pub fn trace(&self) -> String {
+        let mut trace = format!("{}: {}", self.class, self.message());
+        let mut next = self.cause();
+        while let Some(cause) = next {
+            trace.push_str(&format!("\nCaused by: {}: {}", cause.class, cause.message()));
+            next = cause.cause();
+        }
+        trace
+    }
+}
+
+/// The message, and after colons what led to it.
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut text = self.message().to_owned();
+        for cause in std::iter::successors(self.cause(), |error| error.cause()) {
+            if !text.ends_with(cause.message()) {
+                text = format!("{}: {}", text.trim_end_matches(['.', ':', ' ']), cause.message());
+            }
+        }
+        f.write_str(&text)
+    }
+}
+
+impl std::error::Error for Error {}
+
+impl From<std::io::Error> for Error {
+    fn from(error: std::io::Error) -> Self {
+        Self::of_class("java.io.IOException", error.to_string())
+    }
+}
+
+impl From<Box<dyn std::error::Error + Send + Sync>> for Error {
+    fn from(error: Box<dyn std::error::Error + Send + Sync>) -> Self {
+        match error.downcast::<Self>() {
+            Ok(error) => *error,
+            Err(error) => Self::new(whole_text(error.as_ref())),
+        }
+    }
+}
+
+/// An error's message with those of its sources that it does not repeat itself.
+fn whole_text(error: &(dyn std::error::Error + 'static)) -> String {
+    let mut text = error.to_string();
+    let mut next = error.source();
+    while let Some(source) = next {
+        let more = source.to_string();
+        if !text.contains(&more) {
+            text = format!("{text}: {more}");
+        }
+        next = source.source();
+    }
+    text
+}
+
+/// Says what was being done when an error of any kind came up.
+///
+/// ```
+/// use klamm_connect_api::{Context, Error};
+///
+/// fn port(text: &str) -> Result<u16, Error> {
+///     text.parse::<u16>().context(format!("{text} is not a port"))
+/// }
+/// assert_eq!(port("http").unwrap_err().to_string(), "http is not a port: invalid digit found in string");
+/// ```
+pub trait Context<T> {
+    /// Puts this message before the error's own.
+    fn context(self, message: impl Into<String>) -> Result<T, Error>;
+
+    /// The same for what may work when it is tried again.
+    fn retriable(self, message: impl Into<String>) -> Result<T, Error>;
+}
+
+impl<T, E: Into<Box<dyn std::error::Error + Send + Sync>>> Context<T> for Result<T, E> {
+    fn context(self, message: impl Into<String>) -> Result<T, Error> {
+        self.map_err(|error| Error::new(message).caused_by(error.into()))
+    }
+
+    fn retriable(self, message: impl Into<String>) -> Result<T, Error> {
+        self.map_err(|error| Error::retriable(message).caused_by(error.into()))
+    }
+}

@@ -1,0 +1,195 @@
+//! Records on their way between connectors and topics.
+
+use std::ops::{Deref, DerefMut};
+use std::sync::Arc;
+
+use klamm_client::ProducerRecord;
+
+use crate::data::{Map, SchemaAndValue};
+use crate::{SourceBatch, TopicPartition};
+
+/// A record with decoded key, value and headers: what transforms change.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub struct Record {
+    /// Its topic.
+    pub topic: Arc<str>,
+    /// Its partition. `None` leaves the choice to the producer, by the key.
+    pub partition: Option<i32>,
+    /// What it is about.
+    pub key: SchemaAndValue,
+    /// What it says.
+    pub value: SchemaAndValue,
+    /// Milliseconds since 1970. `None` means now.
+    pub timestamp_ms: Option<i64>,
+    /// Further facts, in their order. A name may occur more than once.
+    pub headers: Vec<Header>,
+}
+
+/// A header of a record.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Header {
+    /// Its name.
+    pub key: String,
+    /// Its value.
+    pub value: SchemaAndValue,
+}
+
+/// A record that a source connector brings.
+///
+/// ```
+/// use klamm_connect_api::SourceRecord;
+/// use klamm_connect_api::data::Map;
+///
+/// let from = Map::from([("filename", "a.log".into())]);
+/// let record = SourceRecord::new("lines", "first line").at(from, Map::from([("position", 11.into())]));
+/// assert_eq!(&*record.topic, "lines");
+/// ```
+#[derive(Debug, Clone, PartialEq, Default)]
+pub struct SourceRecord {
+    /// The record itself; its fields can be used as if they were this one's.
+    pub record: Record,
+    /// Which part of the source it comes from. Empty if the source cannot go on where it stopped.
+    pub source_partition: Map,
+    /// Where in that part to go on after this record.
+    pub source_offset: Map,
+    /// The fetched records that this one stands for; see [`SourceRecord::of_batch`].
+    pub batch: Option<SourceBatch>,
+}
+
+impl SourceRecord {
+    /// A record for this topic without a key.
+    pub fn new(topic: impl Into<Arc<str>>, value: impl Into<SchemaAndValue>) -> Self {
+        let record = Record { topic: topic.into(), value: value.into(), ..Record::default() };
+        Self { record, ..Self::default() }
+    }
+
+    /// The same with a key.
+    #[must_use]
+    pub fn key(mut self, key: impl Into<SchemaAndValue>) -> Self {
+        self.record.key = key.into();
+        self
+    }
+
+    /// The same with the place in the source from which to go on after this record. Connect stores it once
+    /// the record is in its topic; the next start of the task finds it with
+    /// [`SourceTaskContext::offset`](crate::SourceTaskContext).
+    #[must_use]
+    pub fn at(mut self, partition: Map, offset: Map) -> Self {
+        self.source_partition = partition;
+        self.source_offset = offset;
+        self
+    }
+}
+
+/// A record for a sink connector.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub struct SinkRecord {
+    /// The record itself; its fields can be used as if they were this one's.
+    pub record: Record,
+    /// Its offset in the topic that it was read from.
+    pub offset: i64,
+    /// Where it was read from, whatever transforms made of its topic.
+    pub original_topic: Arc<str>,
+    /// The partition that it was read from.
+    pub original_partition: i32,
+    /// Whether the timestamp is that of the broker's append, not the producer's.
+    pub is_log_append_time: bool,
+    /// As it was read, for the dead-letter queue.
+    pub(crate) raw: Option<Arc<RawRecord>>,
+}
+
+/// A record's bytes, as a topic holds them.
+#[derive(Debug, Clone, PartialEq, Default)]
+#[allow(missing_docs)]
+pub struct RawRecord {
+    pub key: Option<Vec<u8>>,
+    pub value: Option<Vec<u8>>,
+    pub headers: Vec<(String, Option<Vec<u8>>)>,
+    pub timestamp_ms: Option<i64>,
+}
+
+#[allow(missing_docs)]
+impl RawRecord {
+    pub fn headers(&self) -> Vec<klamm_client::Header<'_>> {
+        self.headers
+            .iter()
+            .map(|(key, value)| klamm_client::Header { key: key.as_bytes(), value: value.as_deref() })
+            .collect()
+    }
+
+    pub fn to_topic<'a>(
+        &'a self,
+        topic: &'a str,
+        headers: &'a [klamm_client::Header<'a>],
+    ) -> ProducerRecord<'a> {
+        let (key, value) = (self.key.as_deref(), self.value.as_deref());
+        ProducerRecord { topic, partition: None, timestamp_ms: self.timestamp_ms, key, value, headers }
+    }
+
+    pub fn copy_of(read: &klamm_client::Record<'_>) -> Self {
+        Self {
+            key: read.key.map(Vec::from),
+            value: read.value.map(Vec::from),
+            headers: read.headers.map(|it| (it.key_str().into_owned(), it.value.map(Vec::from))).collect(),
+            timestamp_ms: (read.timestamp >= 0).then_some(read.timestamp),
+        }
+    }
+}
+
+impl SinkRecord {
+    /// A record read at this place, for tests of connectors.
+    pub fn new(topic: &str, partition: i32, offset: i64, value: impl Into<SchemaAndValue>) -> Self {
+        let topic: Arc<str> = topic.into();
+        let record = Record {
+            topic: Arc::clone(&topic),
+            partition: Some(partition),
+            value: value.into(),
+            ..Record::default()
+        };
+        Self { record, offset, original_topic: topic, original_partition: partition, ..Self::default() }
+    }
+
+    /// Returns the partition that the record was read from.
+    pub fn origin(&self) -> TopicPartition {
+        TopicPartition { topic: Arc::clone(&self.original_topic), partition: self.original_partition }
+    }
+
+    #[doc(hidden)]
+    pub fn consumed(
+        record: Record,
+        origin: &TopicPartition,
+        offset: i64,
+        is_log_append_time: bool,
+        raw: Option<Arc<RawRecord>>,
+    ) -> Self {
+        let (original_topic, original_partition) = (Arc::clone(&origin.topic), origin.partition);
+        Self { record, offset, original_topic, original_partition, is_log_append_time, raw }
+    }
+
+    #[doc(hidden)]
+    pub fn raw(&self) -> Option<&RawRecord> {
+        self.raw.as_deref()
+    }
+}
+
+macro_rules! deref_to_record {
+    ($($outer:ty),*) => {
+        $(
+            impl Deref for $outer {
+                type Target = Record;
+
+                fn deref(&self) -> &Record {
+                    &self.record
+                }
+            }
+
+            impl DerefMut for $outer {
+                fn deref_mut(&mut self) -> &mut Record {
+                    &mut self.record
+                }
+            }
+        )*
+    };
+}
+
+deref_to_record!(SourceRecord, SinkRecord);

@@ -1,0 +1,159 @@
+//! What Connect offers to sink connectors and their tasks.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use klamm_client::TopicPartition;
+use parking_lot::Mutex;
+
+use super::Offsets;
+use crate::connector_events::ConnectorEvents;
+use crate::{Error, SinkRecord};
+
+/// Connect's side of a sink connector. Cheap to clone.
+#[derive(Clone, Default)]
+pub struct SinkConnectorContext(ConnectorEvents);
+
+impl SinkConnectorContext {
+    /// A context whose requests nobody answers, for tests of connectors.
+    pub fn detached() -> Self {
+        Self::default()
+    }
+
+    #[doc(hidden)]
+    pub fn new(events: ConnectorEvents) -> Self {
+        Self(events)
+    }
+
+    /// Asks Connect to call `task_configs` again.
+    pub fn request_task_reconfiguration(&self) {
+        self.0.request_task_reconfiguration();
+    }
+
+    /// Tells that the connector cannot go on: its status becomes FAILED.
+    pub fn raise_error(&self, error: Error) {
+        self.0.raise_error(error);
+    }
+}
+
+/// Connect's side of a sink task. Cheap to clone.
+#[derive(Clone)]
+pub struct SinkTaskContext {
+    wishes: Arc<Mutex<Wishes>>,
+    errant: Option<ErrantRecordReporter>,
+    connector: Arc<str>,
+    task: usize,
+}
+
+/// What a task wants of its consumer; the worker carries it out after each call of the task.
+#[derive(Debug, Default)]
+#[allow(missing_docs)]
+pub struct Wishes {
+    pub assignment: BTreeSet<TopicPartition>,
+    pub seek: Offsets,
+    pub pause: BTreeSet<TopicPartition>,
+    pub is_commit_due: bool,
+    pub retry_after: Option<Duration>,
+}
+
+impl SinkTaskContext {
+    /// A context without a consumer behind it, for tests of connectors.
+    pub fn detached() -> Self {
+        Self::new("test", 0, None)
+    }
+
+    #[doc(hidden)]
+    pub fn new(connector: &str, task: usize, errant: Option<ErrantRecordReporter>) -> Self {
+        Self { wishes: Arc::default(), errant, connector: connector.into(), task }
+    }
+
+    /// Takes records that alone are bad, so that the task can go on without them. `None` if the connector has
+    /// neither a dead-letter queue nor `errors.log.enable`: then the task has to fail.
+    pub fn errant_records(&self) -> Option<&ErrantRecordReporter> {
+        self.errant.as_ref()
+    }
+
+    /// Reports a bad record to [`SinkTaskContext::errant_records`]. Without a reporter, or if the connector
+    /// tolerates no errors, it returns the error that the task has to fail with.
+    pub async fn reject(&self, record: &SinkRecord, error: Error) -> Result<(), Error> {
+        match self.errant_records() {
+            Some(reporter) => reporter.report(record.clone(), error).await,
+            None => Err(Error::data(format!(
+                "the record at offset {} of {} cannot be written: {error}. To continue without such records, \
+                 set errors.tolerance=all and errors.deadletterqueue.topic.name",
+                record.offset,
+                record.origin()
+            ))),
+        }
+    }
+
+    /// Reads on from these offsets after the running call.
+    pub fn seek(&self, offsets: impl IntoIterator<Item = (TopicPartition, i64)>) {
+        self.wishes.lock().seek.extend(offsets);
+    }
+
+    /// Asks for a commit soon, instead of at the next interval.
+    pub fn request_commit(&self) {
+        self.wishes.lock().is_commit_due = true;
+    }
+
+    /// Sets after which time `put` is called again if it now returns a retriable error.
+    pub fn retry_after(&self, delay: Duration) {
+        self.wishes.lock().retry_after = Some(delay);
+    }
+
+    /// Reads nothing of these partitions until [`SinkTaskContext::resume`].
+    pub fn pause(&self, partitions: &[TopicPartition]) {
+        self.wishes.lock().pause.extend(partitions.iter().cloned());
+    }
+
+    /// Goes on reading these partitions.
+    pub fn resume(&self, partitions: &[TopicPartition]) {
+        self.wishes.lock().pause.retain(|partition| !partitions.contains(partition));
+    }
+
+    /// The partitions that are this task's now.
+    pub fn assignment(&self) -> Vec<TopicPartition> {
+        self.wishes.lock().assignment.iter().cloned().collect()
+    }
+
+    /// The connector's name.
+    pub fn connector(&self) -> &str {
+        &self.connector
+    }
+
+    /// The task's number among those of its connector.
+    pub fn task(&self) -> usize {
+        self.task
+    }
+
+    #[doc(hidden)]
+    pub fn wishes(&self) -> &Mutex<Wishes> {
+        &self.wishes
+    }
+}
+
+/// Takes records that a sink cannot process: they go to the dead-letter queue and the log.
+#[derive(Clone)]
+pub struct ErrantRecordReporter(Arc<dyn DeadLetterSink>);
+
+/// The worker's handling of records that a sink reports.
+pub trait DeadLetterSink: Send + Sync {
+    /// See [`ErrantRecordReporter::report`].
+    fn report(&self, record: SinkRecord, error: Error) -> BoxFuture<'_, Result<(), Error>>;
+}
+
+impl ErrantRecordReporter {
+    #[doc(hidden)]
+    pub fn new(sink: Arc<dyn DeadLetterSink>) -> Self {
+        Self(sink)
+    }
+
+    /// Reports a record with what is wrong with it. Returns once it is safe in the dead-letter queue, or an
+    /// error if the connector tolerates none (`errors.tolerance=none`): then the task has to fail with it.
+    pub async fn report(&self, record: SinkRecord, error: Error) -> Result<(), Error> {
+        self.0.report(record, error).await
+    }
+}

@@ -1,0 +1,105 @@
+//! Sink connectors: they take records out of topics.
+
+pub(crate) mod context;
+mod writer;
+
+use std::collections::BTreeMap;
+use std::future::Future;
+
+use klamm_client::TopicPartition;
+
+pub use self::context::{ErrantRecordReporter, SinkConnectorContext, SinkTaskContext};
+pub use self::writer::{Writer, WriterConnector, WriterTask};
+use crate::config::{self, Config, ConfigDef, Settings};
+use crate::{Error, SinkRecord};
+
+/// Offsets by partition: the next record to read.
+pub type Offsets = BTreeMap<TopicPartition, i64>;
+
+/// A sink connector: it divides the work among tasks, which do it. Partitions are shared among tasks by
+/// Connect.
+///
+/// Most sinks are easier to write as a [`Writer`]. Methods may be written as `async fn`.
+pub trait SinkConnector: Sized + Send + Sync + 'static {
+    /// Writes the records.
+    type Task: SinkTask;
+
+    /// The settings that the connector accepts, besides those that Connect has for every connector.
+    fn config() -> ConfigDef;
+
+    /// Starts the connector with settings that passed validation.
+    fn start(
+        config: Config,
+        context: SinkConnectorContext,
+    ) -> impl Future<Output = Result<Self, Error>> + Send;
+
+    /// Settings for each task, at most `max_tasks` of them.
+    fn task_configs(&self, max_tasks: usize) -> impl Future<Output = Result<Vec<Settings>, Error>> + Send;
+
+    /// Stops what `start` began.
+    fn stop(&self) -> impl Future<Output = ()> + Send {
+        async {}
+    }
+
+    /// Adds problems to the report of the single settings: what they contradict, whom they cannot reach.
+    fn validate(_config: &Settings, _report: &mut config::Report) -> impl Future<Output = ()> + Send {
+        async {}
+    }
+
+    /// Checks offsets that a user wants to set (`None` is a reset), for sinks that keep offsets themselves.
+    /// Returns whether the connector knows that the offsets are right.
+    fn alter_offsets(
+        _config: &Settings,
+        _offsets: &BTreeMap<TopicPartition, Option<i64>>,
+    ) -> impl Future<Output = Result<bool, Error>> + Send {
+        async { Ok(false) }
+    }
+}
+
+/// A task of a sink connector.
+///
+/// Connect calls `open`, then `put` as records come, and `pre_commit` from time to time; it commits what that
+/// returns. After a crash records come again from the committed offsets on.
+pub trait SinkTask: Sized + Send + 'static {
+    /// Opens the destination.
+    fn start(config: Config, context: SinkTaskContext) -> impl Future<Output = Result<Self, Error>> + Send;
+
+    /// These partitions are this task's from now on. A sink that keeps offsets itself seeks here.
+    fn open(&mut self, _partitions: &[TopicPartition]) -> impl Future<Output = Result<(), Error>> + Send {
+        async { Ok(()) }
+    }
+
+    /// Takes records, at once or until the next `flush`. May be called with none, so that a task can do what
+    /// is due.
+    ///
+    /// After a [retriable](Error::retriable) error the same records come again, after any other the task
+    /// fails. A record that alone is bad can be handed to [`SinkTaskContext::errant_records`].
+    fn put(&mut self, records: Vec<SinkRecord>) -> impl Future<Output = Result<(), Error>> + Send;
+
+    /// Makes all records taken so far durable.
+    fn flush(&mut self, _offsets: &Offsets) -> impl Future<Output = Result<(), Error>> + Send {
+        async { Ok(()) }
+    }
+
+    /// Returns the offsets that may be committed: all of them after a `flush`, unless the task knows better.
+    ///
+    /// It is also called after `put` has failed, and has to fail if records of earlier calls were lost. After
+    /// a retriable error the partitions are closed, rewound to their committed offsets and opened again.
+    fn pre_commit(&mut self, offsets: Offsets) -> impl Future<Output = Result<Offsets, Error>> + Send {
+        async move {
+            self.flush(&offsets).await?;
+            Ok(offsets)
+        }
+    }
+
+    /// These partitions are given to others. Offsets were committed before, unless the partitions are lost
+    /// already.
+    fn close(&mut self, _partitions: &[TopicPartition]) -> impl Future<Output = Result<(), Error>> + Send {
+        async { Ok(()) }
+    }
+
+    /// Closes the destination.
+    fn stop(&mut self) -> impl Future<Output = ()> + Send {
+        async {}
+    }
+}

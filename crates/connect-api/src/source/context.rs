@@ -1,0 +1,165 @@
+//! What Connect offers to source connectors and their tasks.
+
+use std::future::Future;
+use std::sync::Arc;
+
+use futures_util::future::{BoxFuture, try_join_all};
+use parking_lot::Mutex;
+
+use crate::Error;
+use crate::connector_events::ConnectorEvents;
+use crate::data::Map;
+
+type Lookup = dyn Fn(Vec<Map>) -> BoxFuture<'static, Result<Vec<Option<Map>>, Error>> + Send + Sync;
+
+/// Reads the stored source offsets of a connector.
+#[derive(Clone)]
+pub struct OffsetReader(Arc<Lookup>);
+
+impl OffsetReader {
+    /// Offsets from wherever this function has them.
+    pub fn new<F>(lookup: impl Fn(Map) -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = Result<Option<Map>, Error>> + Send + 'static,
+    {
+        Self(Arc::new(move |partitions| Box::pin(try_join_all(partitions.into_iter().map(&lookup)))))
+    }
+
+    #[doc(hidden)]
+    pub fn of_many(lookup: Arc<Lookup>) -> Self {
+        Self(lookup)
+    }
+
+    /// These offsets and no others, for tests of connectors.
+    pub fn fixed(offsets: impl IntoIterator<Item = (Map, Map)>) -> Self {
+        let offsets: Arc<Vec<(Map, Map)>> = Arc::new(offsets.into_iter().collect());
+        Self::new(move |partition| {
+            let found =
+                offsets.iter().find(|(known, _)| *known == partition).map(|(_, offset)| offset.clone());
+            async { Ok(found) }
+        })
+    }
+
+    /// Where to go on in this part of the source; `None` if it was never read.
+    pub async fn offset(&self, partition: &Map) -> Result<Option<Map>, Error> {
+        Ok((self.0)(vec![partition.clone()]).await?.pop().flatten())
+    }
+}
+
+/// Connect's side of a source connector. Cheap to clone.
+#[derive(Clone)]
+pub struct SourceConnectorContext {
+    events: ConnectorEvents,
+    offsets: OffsetReader,
+}
+
+impl SourceConnectorContext {
+    /// A context whose requests nobody answers, for tests of connectors.
+    pub fn detached(offsets: OffsetReader) -> Self {
+        Self::new(ConnectorEvents::default(), offsets)
+    }
+
+    #[doc(hidden)]
+    pub fn new(events: ConnectorEvents, offsets: OffsetReader) -> Self {
+        Self { events, offsets }
+    }
+
+    /// Asks Connect to call `task_configs` again because the source has changed.
+    pub fn request_task_reconfiguration(&self) {
+        self.events.request_task_reconfiguration();
+    }
+
+    /// Tells that the connector cannot go on: its status becomes FAILED.
+    pub fn raise_error(&self, error: Error) {
+        self.events.raise_error(error);
+    }
+
+    /// The stored offsets of all tasks.
+    pub fn offsets(&self) -> &OffsetReader {
+        &self.offsets
+    }
+}
+
+/// Connect's side of a source task. Cheap to clone.
+#[derive(Clone)]
+pub struct SourceTaskContext {
+    offsets: OffsetReader,
+    transactions: Option<TransactionContext>,
+    connector: Arc<str>,
+    task: usize,
+}
+
+impl SourceTaskContext {
+    /// A context without transactions, for tests of connectors.
+    pub fn detached(offsets: OffsetReader) -> Self {
+        Self::new("test", 0, offsets, None)
+    }
+
+    #[doc(hidden)]
+    pub fn new(
+        connector: &str,
+        task: usize,
+        offsets: OffsetReader,
+        transactions: Option<TransactionContext>,
+    ) -> Self {
+        Self { offsets, transactions, connector: connector.into(), task }
+    }
+
+    /// Where to go on in this part of the source; `None` if it was never read.
+    pub async fn offset(&self, partition: &Map) -> Result<Option<Map>, Error> {
+        self.offsets.offset(partition).await
+    }
+
+    /// Returns the offsets of many parts, in their order. It asks the cluster only once.
+    pub async fn offsets(&self, partitions: Vec<Map>) -> Result<Vec<Option<Map>>, Error> {
+        (self.offsets.0)(partitions).await
+    }
+
+    /// Says where transactions end. Only with exactly-once delivery and `transaction.boundary=connector`.
+    pub fn transactions(&self) -> Option<&TransactionContext> {
+        self.transactions.as_ref()
+    }
+
+    /// The connector's name.
+    pub fn connector(&self) -> &str {
+        &self.connector
+    }
+
+    /// The task's number among those of its connector.
+    pub fn task(&self) -> usize {
+        self.task
+    }
+}
+
+/// Says where a task's transactions end.
+#[derive(Clone, Default)]
+pub struct TransactionContext(Arc<Mutex<Option<Boundary>>>);
+
+/// How the running transaction is to end after the batch that `poll` returns.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub enum Boundary {
+    Commit,
+    Abort,
+}
+
+impl TransactionContext {
+    /// Commits the running transaction after the records that the running `poll` returns.
+    pub fn commit(&self) {
+        self.end(Boundary::Commit);
+    }
+
+    /// Drops all records of the running transaction, those that the running `poll` returns included.
+    pub fn abort(&self) {
+        self.end(Boundary::Abort);
+    }
+
+    fn end(&self, boundary: Boundary) {
+        *self.0.lock() = Some(boundary);
+    }
+
+    #[doc(hidden)]
+    pub fn take(&self) -> Option<Boundary> {
+        self.0.lock().take()
+    }
+}

@@ -1,0 +1,12 @@
+//! What only the worker needs. It may change in any release.
+
+pub use crate::config::parse::items;
+pub use crate::connector_events::{ConnectorEvents, Waiting};
+pub use crate::plugins::roles::PluginRole;
+pub use crate::plugins::sink::{SinkFactory, SinkTaskHandle};
+pub use crate::plugins::source::{SourceFactory, SourceTaskHandle, StartedConnector};
+pub use crate::plugins::{KAFKA_VERSION, PluginKind, definitions, versions};
+pub use crate::record::RawRecord;
+pub use crate::sink::context::{DeadLetterSink, Wishes};
+pub use crate::source::batch::unpack;
+pub use crate::source::context::Boundary;
