@@ -103,8 +103,7 @@ pub enum AlterError {
         /// The setting.
         name: String,
     },
-    /// The resource has no setting of this name. A broker keeps unknown ones for programs beside it, unless
-    /// one is called nearly so.
+    /// The resource has no setting of this name. A broker keeps unknown ones for programs beside it.
     #[error("there is no setting {name}{}", did_you_mean(*nearest))]
     Unknown {
         /// The name.
@@ -239,8 +238,7 @@ impl Resource<'_> {
         let unknown = |nearest| AlterError::Unknown { name: name.to_owned(), nearest };
         match (self.scope(), names::classify(name)) {
             (Scope::Broker, Name::Known(setting) | Name::OfListener(setting)) => Ok(Some(setting)),
-            (Scope::Broker, Name::Unknown(Some(nearest))) => Err(unknown(Some(nearest))),
-            (Scope::Broker, Name::Unknown(None) | Name::OfAuthorizer | Name::OfPlugin | Name::Removed) => {
+            (Scope::Broker, Name::Unknown(_) | Name::OfAuthorizer | Name::OfPlugin | Name::Removed) => {
                 Ok(None)
             }
             (scope, _) => {
@@ -404,15 +402,17 @@ fn check_bounds(layers: &Layers, name: &str, value: &str) -> Result<(), Conflict
 fn check_names(layers: &Layers, after: &Values) -> Result<(), Conflict> {
     let known =
         Vec::<String>::from_value(layers.value(table::known(Scope::Broker, "group.streams.assignors")));
-    if let Some(assignor) = after.get("streams.assignor.name") {
-        require(known.contains(assignor), || {
+    let text =
+        |name| Some(String::from_value(table::known(Scope::Group, name).parse(after.get(name)?).ok()?));
+    if let Some(assignor) = text("streams.assignor.name") {
+        require(known.contains(&assignor), || {
             format!(
                 "streams.assignor.name is {assignor}, but group.streams.assignors are {}",
                 known.join(", ")
             )
         })?;
     }
-    let topic = after.get("errors.deadletterqueue.topic.name").map_or("", String::as_str);
+    let topic = text("errors.deadletterqueue.topic.name").unwrap_or_default();
     require(!topic.starts_with("__"), || {
         format!("errors.deadletterqueue.topic.name ({topic}) must not start with __, as internal topics do")
     })

@@ -181,7 +181,10 @@ const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareRepl
 impl BrokerConfig {
     /// Reads the settings; fails when values do not go together.
     pub fn new(layers: &Layers) -> Result<Self, Conflict> {
-        let config = Self::read(|setting| layers.effective(setting));
+        let mut config = Self::read(|setting| layers.effective(setting));
+        for dir in config.cordoned_log_dirs.iter_mut().filter(|dir| dir.as_str() != "*") {
+            *dir = crate::absolute_log_dir(dir).to_string_lossy().into_owned();
+        }
         check_authorizer(layers)?;
         check_log(layers)?;
         check_replication(layers)?;

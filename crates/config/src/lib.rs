@@ -2,10 +2,12 @@
 //! lookup, typed snapshots, DescribeConfigs views, checks of changes, and the documentation.
 //!
 //! The way of a value: a file and the command line (`load`) → `Layers` → `BrokerConfig`, `TopicConfig`,
-//! `NodeConfig`. Nothing behind `Layers` ever meets a value that is not valid.
+//! `NodeConfig`. Nothing behind `Layers` ever meets a value that is not valid. Values in the metadata log are
+//! text as it came, so they are read only through `TopicConfig`, `GroupConfig` and `ClientMetricsConfig`.
 
 mod broker_config;
 mod conflict;
+mod group_config;
 mod layers;
 mod names;
 mod node_config;
@@ -32,9 +34,10 @@ pub mod value;
 
 pub use broker_config::BrokerConfig;
 pub use conflict::Conflict;
+pub use group_config::{ClientMetricsConfig, GroupConfig, IsolationLevel, OffsetReset};
 pub use layers::{Layers, Source, Values};
 pub use names::{Name, classify};
-pub use node_config::{Listener, NodeConfig, Roles, SecurityProtocol};
+pub use node_config::{Listener, NodeConfig, Roles, SecurityProtocol, absolute_log_dir};
 pub use remote_config::RemoteConfig;
 pub use security_config::SecurityConfig;
 pub use topic_config::{CleanupPolicy, CompressionType, MessageTimestampType, TopicConfig, TopicConfigError};

@@ -93,6 +93,12 @@ pub enum Note {
     Overridden,
     /// Neither Kafka nor Klamm has it, nor one that is called nearly so.
     Unknown,
+    /// Neither Kafka nor Klamm has it, and this setting was perhaps meant.
+    Near(&'static str),
+    /// It is made for a listener that the node does not have.
+    NoSuchListener,
+    /// It names its listener with capitals, and Kafka looks only for the lower case.
+    ListenerInCapitals,
     /// Its value is UTF-8, where Kafka reads ISO 8859-1.
     Misread,
 }
@@ -113,6 +119,11 @@ impl fmt::Display for Note {
             Self::Removed => "no longer exists since Kafka 4.0 and has no effect",
             Self::Overridden => "is set again further on, and this value does not count",
             Self::Unknown => "is not a setting of Kafka or Klamm and has no effect",
+            Self::Near(nearest) => return write!(f, "{}{}", Self::Unknown, did_you_mean(Some(nearest))),
+            Self::NoSuchListener => {
+                "has no effect: this node has no such listener; compare it with listeners"
+            }
+            Self::ListenerInCapitals => "has no effect: write the listener's name in lower case here",
             Self::Misread => {
                 "holds UTF-8, which is read as ISO 8859-1, as Kafka reads it: write \\u00fc for ü"
             }
@@ -156,7 +167,7 @@ pub enum Problem {
         /// What is wrong.
         reason: String,
     },
-    /// No setting has this name, but one is called nearly so.
+    /// No setting has this name, and one that is called nearly so is unsafe to leave at its default.
     #[error("{origin}: there is no setting {name}{}", did_you_mean(*nearest))]
     Unknown {
         /// Where it was made.
@@ -248,11 +259,13 @@ pub fn load(options: &Options) -> Result<Loaded, LoadError> {
     made.resolve_variables()?;
     made.complete(options.listen.as_deref())?;
     made.check_names_and_values()?;
-    let values: Values = made.entries.into_iter().map(|(name, (value, _))| (name, value)).collect();
+    let values: Values =
+        made.entries.iter().map(|(name, (value, _))| (name.clone(), value.clone())).collect();
     let layers = Layers::new(values).map_err(|error| Problem::Value { origin: Origin::BuiltIn, error })?;
     let node = NodeConfig::new(&layers).map_err(Problem::from)?;
     let broker = BrokerConfig::new(&layers).map_err(Problem::from)?;
     broker.check_cordoned(&node.log_dirs).map_err(Problem::from)?;
+    made.check_listener_names(&node);
     Ok(Loaded { layers, node, broker, warnings: made.warnings })
 }
 
@@ -375,7 +388,12 @@ impl Made {
     fn check_names_and_values(&mut self) -> Result<(), LoadError> {
         let mut problems = Vec::new();
         for (name, (value, origin)) in &self.entries {
+            let is_set = |name: &str| self.entries.get(name).is_some_and(|it| it.1 != Origin::BuiltIn);
             match check(name, value, origin) {
+                Ok(Some(Note::Near(nearest))) if names::is_unsafe_to_miss(nearest, is_set) => {
+                    let (origin, name) = (origin.clone(), name.clone());
+                    problems.push(Problem::Unknown { origin, name, nearest: Some(nearest) });
+                }
                 Ok(Some(note)) if *origin != Origin::BuiltIn => {
                     self.warnings.push(Warning { origin: origin.clone(), name: name.clone(), note });
                 }
@@ -384,6 +402,19 @@ impl Made {
             }
         }
         if problems.is_empty() { Ok(()) } else { Err(LoadError { problems }) }
+    }
+
+    /// Warns of the settings that would have an effect, but for the listener that they name.
+    fn check_listener_names(&mut self, node: &NodeConfig) {
+        for (name, (_, origin)) in &self.entries {
+            let counts = names::setting_of(name).is_some_and(names::counts_for_listeners);
+            let note = match names::listener_of(name).filter(|_| counts) {
+                Some(listener) if !node.has_listener(&listener.to_lowercase()) => Note::NoSuchListener,
+                Some(listener) if !node.has_listener(listener) => Note::ListenerInCapitals,
+                _ => continue,
+            };
+            self.warnings.push(Warning { origin: origin.clone(), name: name.clone(), note });
+        }
     }
 }
 
@@ -415,9 +446,6 @@ fn check(name: &str, value: &str, origin: &Origin) -> Result<Option<Note>, Probl
         Name::OfAuthorizer => Ok(None),
         Name::OfPlugin => Ok(Some(Note::OfPlugin)),
         Name::Removed => Ok(Some(Note::Removed)),
-        Name::Unknown(None) => Ok(Some(Note::Unknown)),
-        Name::Unknown(nearest) => {
-            Err(Problem::Unknown { origin: origin.clone(), name: name.to_owned(), nearest })
-        }
+        Name::Unknown(nearest) => Ok(Some(nearest.map_or(Note::Unknown, Note::Near))),
     }
 }

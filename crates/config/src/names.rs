@@ -99,6 +99,38 @@ const REMOVED_NAMES: &[&str] = &[
 
 const REMOVED_PREFIXES: &[&str] = &["password.encoder.", "topic.flush.", "topic.log.", "zk.", "zookeeper."];
 
+/// Settings whose default can let somebody in, or puts data into another folder, store or cluster. The names of
+/// one row stand for each other.
+const UNSAFE_TO_MISS: &[&[&str]] = &[
+    &["authorizer.class.name"],
+    &["klamm.console.read.only"],
+    &["listener.security.protocol.map"],
+    &["listeners"],
+    &["principal.builder.class"],
+    &["sasl.oauthbearer.expected.audience"],
+    &["sasl.oauthbearer.expected.issuer"],
+    &["sasl.oauthbearer.jwks.endpoint.url"],
+    &["ssl.client.auth"],
+    &["ssl.principal.mapping.rules"],
+    &["ssl.truststore.location", "ssl.truststore.certificates"],
+    &["controller.quorum.voters", "controller.quorum.bootstrap.servers"],
+    &["klamm.remote.endpoint"],
+    &["klamm.remote.prefix"],
+    &["log.dirs", "log.dir"],
+    &["metadata.log.dir"],
+    &["process.roles"],
+];
+
+/// Whether a node must not start if `name` was meant and mistyped.
+pub(crate) fn is_unsafe_to_miss(name: &str, is_set: impl Fn(&str) -> bool) -> bool {
+    UNSAFE_TO_MISS.iter().any(|row| row.contains(&name) && !row.iter().any(|name| is_set(name)))
+}
+
+/// Returns the listener in a name `listener.name.<listener>.…`.
+pub(crate) fn listener_of(name: &str) -> Option<&str> {
+    Some(name.strip_prefix("listener.name.")?.split_once('.')?.0)
+}
+
 /// What `name` stands for in a broker's settings.
 pub fn classify(name: &str) -> Name {
     let has_prefix = |prefixes: &[&str]| prefixes.iter().any(|prefix| name.starts_with(prefix));
@@ -153,6 +185,13 @@ mod tests {
             Name::OfPlugin => "plugin".to_owned(),
             Name::Removed => "removed".to_owned(),
             Name::Unknown(nearest) => format!("unknown: {nearest:?}"),
+        }
+    }
+
+    #[test]
+    fn the_settings_that_are_unsafe_to_miss_exist() {
+        for name in UNSAFE_TO_MISS.concat() {
+            assert!(table::find(Scope::Broker, name).is_some(), "{name}");
         }
     }
 

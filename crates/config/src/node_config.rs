@@ -101,7 +101,7 @@ pub struct NodeConfig {
     pub voters: Vec<Voter>,
     /// Where to find the controllers when the metadata log holds their set.
     pub bootstrap_servers: Vec<HostPort>,
-    /// Folders for data; never empty.
+    /// Folders for data, as absolute paths; never empty.
     pub log_dirs: Vec<PathBuf>,
     /// Folder of the metadata log.
     pub metadata_log_dir: PathBuf,
@@ -143,6 +143,17 @@ pub(crate) fn log_dirs(layers: &Layers) -> Vec<PathBuf> {
     Raw::read(|setting| layers.value(setting)).log_dirs()
 }
 
+/// Returns the absolute path by which a log directory is known, to clients too.
+pub fn absolute_log_dir(path: &str) -> PathBuf {
+    // Without a working directory the path stays, and opening it says what is wrong.
+    std::path::absolute(path).unwrap_or_else(|_| path.into())
+}
+
+#[cfg(test)]
+pub(crate) fn shown(layers: &Layers, name: &str) -> Option<String> {
+    Raw::read(|setting| layers.value(setting)).shown(name)
+}
+
 impl NodeConfig {
     /// Puts a node's settings together; fails when they do not make a node.
     pub fn new(layers: &Layers) -> Result<Self, Conflict> {
@@ -158,7 +169,7 @@ impl NodeConfig {
         };
         let log_dirs = raw.log_dirs();
         let metadata_log_dir =
-            raw.metadata_log_dir.as_ref().map_or_else(|| log_dirs[0].clone(), PathBuf::from);
+            raw.metadata_log_dir.as_deref().map_or_else(|| log_dirs[0].clone(), absolute_log_dir);
         let mut config = Self {
             node_id: node_id(&raw)?,
             roles,
@@ -181,6 +192,12 @@ impl NodeConfig {
         config.advertised_controller_listeners = config.advertised_controllers(&raw, advertised.as_deref());
         config.check(&raw)?;
         Ok(config)
+    }
+
+    /// Whether the node listens or connects under a listener name, given in lower case.
+    pub(crate) fn has_listener(&self, lower_case: &str) -> bool {
+        let own = self.broker_listeners.iter().chain(&self.controller_listeners).map(|it| &it.name);
+        own.chain(&self.controller_listener_names).any(|name| name.to_lowercase() == lower_case)
     }
 
     fn advertised_brokers(&self, raw: &Raw, advertised: Option<&[Listener]>) -> Vec<Listener> {
@@ -301,7 +318,7 @@ impl Raw {
     fn log_dirs(&self) -> Vec<PathBuf> {
         // `/a` and `/a/` are different texts, but equal paths.
         let mut seen = BTreeSet::new();
-        let paths = self.log_dirs.as_ref().unwrap_or(&self.log_dir).iter().map(PathBuf::from);
+        let paths = self.log_dirs.as_ref().unwrap_or(&self.log_dir).iter().map(|path| absolute_log_dir(path));
         paths.filter(|path| seen.insert(path.clone())).collect()
     }
 

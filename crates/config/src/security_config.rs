@@ -4,8 +4,9 @@
 //! node.
 
 use crate::layers::{Layers, Values};
-use crate::setting::Setting;
+use crate::setting::{Kind, Scope, Setting};
 use crate::snapshot::snapshot;
+use crate::table;
 use crate::value::Value;
 
 snapshot! {
@@ -96,7 +97,18 @@ impl SecurityConfig {
         let of_mechanism = mechanism.map(|mechanism| format!("{of_listener}{}.", mechanism.to_lowercase()));
         let prefixes: Vec<_> = of_mechanism.into_iter().chain([of_listener, String::new()]).collect();
         let text = |name| prefixes.iter().find_map(|prefix| layers.text(&format!("{prefix}{name}")));
-        TEXT_NAMES.iter().filter_map(|&name| Some((name.to_owned(), text(name)?.to_owned()))).collect()
+        TEXT_NAMES.iter().filter_map(|&name| Some((name.to_owned(), as_parsed(name, text(name)?)))).collect()
+    }
+}
+
+/// Returns the text of the value that was checked, so that a second reader cannot see another value in it.
+/// Lists of rules may repeat an entry, and a password counts as it was written.
+fn as_parsed(name: &str, text: &str) -> String {
+    let setting = table::known(Scope::Broker, name);
+    match setting.kind {
+        Kind::Password => text.to_owned(),
+        Kind::List => text.trim().to_owned(),
+        _ => setting.parse(text).expect("layers hold valid values only").to_text().unwrap_or_default(),
     }
 }
 

@@ -18,6 +18,15 @@ macro_rules! snapshot {
             #[cfg(test)]
             pub(crate) const NAMES: &'static [&'static str] = &[$($setting),+];
 
+            /// Returns the field of this setting as `Debug` shows it.
+            #[cfg(test)]
+            pub(crate) fn shown(&self, name: &str) -> Option<String> {
+                match name {
+                    $($setting => Some(format!("{:?}", self.$field)),)+
+                    _ => None,
+                }
+            }
+
             fn read(value: impl Fn(&'static $crate::setting::Setting) -> $crate::value::Value) -> Self {
                 Self {
                     $($field: $crate::value::FromValue::from_value(
@@ -31,7 +40,7 @@ macro_rules! snapshot {
         $crate::snapshot::snapshot!(@set $scope $name { $($field = $setting,)+ });
     };
     (@set Broker $name:ident { $($field:ident = $setting:literal,)+ }) => {};
-    (@set Topic $name:ident { $($field:ident = $setting:literal,)+ }) => {
+    (@set $scope:ident $name:ident { $($field:ident = $setting:literal,)+ }) => {
         impl $name {
             /// Replaces the field of this setting, if it has one.
             fn set(&mut self, name: &str, value: $crate::value::Value) {

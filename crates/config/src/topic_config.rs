@@ -5,7 +5,7 @@ use crate::layers::{Layers, Values};
 use crate::setting::{Scope, Setting};
 use crate::snapshot::snapshot;
 use crate::table;
-use crate::value::{FromValue, InvalidValue, Value};
+use crate::value::{FromValue, InvalidValue, Value, not_in_the_table};
 
 snapshot! {
     /// A topic's settings; immutable, built anew when one of them changes.
@@ -16,6 +16,7 @@ snapshot! {
         compression_type: CompressionType = "compression.type",
         compression_zstd_level: i32 = "compression.zstd.level",
         delete_retention_ms: i64 = "delete.retention.ms",
+        takes_dead_letters: bool = "errors.deadletterqueue.group.enable",
         file_delete_delay_ms: i64 = "file.delete.delay.ms",
         flush_messages: i64 = "flush.messages",
         flush_ms: i64 = "flush.ms",
@@ -180,7 +181,8 @@ impl FromValue for CompressionType {
             "snappy" => Self::Snappy,
             "lz4" => Self::Lz4,
             "zstd" => Self::Zstd,
-            _ => Self::Producer,
+            "producer" => Self::Producer,
+            other => not_in_the_table(other),
         }
     }
 }
@@ -198,7 +200,8 @@ impl FromValue for MessageTimestampType {
     fn from_value(value: Value) -> Self {
         match String::from_value(value).as_str() {
             "LogAppendTime" => Self::LogAppendTime,
-            _ => Self::CreateTime,
+            "CreateTime" => Self::CreateTime,
+            other => not_in_the_table(other),
         }
     }
 }

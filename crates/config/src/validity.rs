@@ -3,6 +3,7 @@
 use std::fmt;
 
 use crate::endpoint::{HostCounts, HostPort, Voter};
+use crate::group_config::OffsetReset;
 use crate::value::Value;
 
 /// What is asked of a value beyond its type. Null is never checked: only a default can be null.
@@ -120,11 +121,7 @@ fn is_client_match(entry: &str) -> bool {
 }
 
 fn is_offset_reset(text: &str) -> bool {
-    matches!(text, "latest" | "earliest") || text.strip_prefix("by_duration:").is_some_and(is_duration)
-}
-
-fn is_duration(text: &str) -> bool {
-    duration_ms(text).is_some()
+    OffsetReset::parse(text).is_some()
 }
 
 /// The milliseconds of an ISO 8601 duration of days, hours, minutes and seconds, such as `P1DT2H30M0.5S`;

@@ -156,6 +156,11 @@ pub(crate) trait FromValue {
     fn from_value(value: Value) -> Self;
 }
 
+/// Stands where a field's type would otherwise fall back to a default. A test tries every word of the table.
+pub(crate) fn not_in_the_table(text: &str) -> ! {
+    unreachable!("the table allows {text:?}, but the type of its field has no such value")
+}
+
 macro_rules! from_value {
     ($($type:ty, $pattern:pat => $result:expr, $expected:literal;)+) => {$(
         impl FromValue for $type {

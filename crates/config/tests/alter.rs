@@ -73,16 +73,18 @@ fn refused(kind: &str, resource: &str, op: Operation, name: &str, value: &str) -
     Cluster::default().change(kind, resource, change).unwrap_err().to_string()
 }
 
+/// A tool that applies a stored set of settings would otherwise fail as a whole.
+#[test]
+fn a_broker_keeps_a_near_name_as_kafka_does() {
+    let change = Change { name: "num.partitons", operation: Operation::Set, value: Some("5") };
+    let mut cluster = Cluster::default();
+    cluster.change("BROKER", "1", change).unwrap();
+    assert_eq!(cluster.broker["num.partitons"], "5");
+}
+
 #[test]
 fn a_refusal_says_what_to_do() {
     let cases = [
-        (
-            "BROKER",
-            "1",
-            "num.partitons",
-            "5",
-            "there is no setting num.partitons; did you mean num.partitions?",
-        ),
         (
             "BROKER",
             "1",

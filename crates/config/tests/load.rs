@@ -59,8 +59,8 @@ fn without_settings_a_node_is_of_its_own() {
     assert_eq!(shown(&node.advertised_broker_listeners), ["PLAINTEXT://127.0.0.1:9092"]);
     assert_eq!(node.voters[0].address.to_string(), "127.0.0.1:9093");
     assert_eq!((node.voters[0].id, node.voters.len()), (1, 1));
-    assert_eq!(node.log_dirs, [PathBuf::from("klamm-data")]);
-    assert_eq!(node.metadata_log_dir, PathBuf::from("klamm-data"));
+    let data = std::env::current_dir().unwrap().join("klamm-data");
+    assert_eq!((&node.log_dirs[..], &node.metadata_log_dir), (std::slice::from_ref(&data), &data));
     assert_eq!((broker.offsets_topic_replication_factor, broker.group_initial_rebalance_delay_ms), (1, 0));
     assert_eq!((node.metrics_listener, node.worker_threads, warnings), (None, 0, vec![]));
 }
@@ -120,11 +120,11 @@ fn what_has_no_effect_is_told() {
 
 #[test]
 fn all_that_is_wrong_is_told_with_its_place() {
-    let text = "num.partitions=0\n\nlog.retenton.ms=1\nlistener.name.x.max.connections=-1\n";
+    let text = "num.partitions=0\n\nlog.dirrs=/a\nlistener.name.x.max.connections=-1\n";
     assert_eq!(
         refused(text),
         "f:4: Invalid value -1 for configuration listener.name.x.max.connections: must be at least 0\n\
-         f:3: there is no setting log.retenton.ms; did you mean log.retention.ms?\n\
+         f:3: there is no setting log.dirrs; did you mean log.dirs?\n\
          f:1: Invalid value 0 for configuration num.partitions: must be at least 1"
     );
     assert_eq!(refused("a=\\u00"), "f: line 1: \\u must be followed by four hexadecimal digits");
@@ -181,9 +181,9 @@ fn flags_that_are_wrong_are_told() {
     let cases = [
         (Some("num.partitions"), None, "--set num.partitions: write it as name=value"),
         (
-            Some("num.partitons=1"),
+            Some("ssl.client.aut=required"),
             None,
-            "--set: there is no setting num.partitons; did you mean num.partitions?",
+            "--set: there is no setting ssl.client.aut; did you mean ssl.client.auth?",
         ),
         (None, Some("9092"), "--listen 9092: 9092 is not of the form host:port"),
         (None, Some("h:99999"), "--listen h:99999: 99999 is not a port: it must be from 0 to 65535"),
@@ -339,4 +339,48 @@ fn what_does_not_go_together_is_refused() {
         refused("process.roles=broker\nnode.id=1\ncontroller.quorum.voters=2@c:1"),
         "controller.listener.names must name the listener of the controllers, also on a broker"
     );
+}
+
+fn notes(text: &str) -> Vec<String> {
+    let loaded = load_file(text, Options::default()).unwrap();
+    loaded.warnings.iter().map(|warning| format!("{} {}", warning.name, warning.note)).collect()
+}
+
+#[test]
+fn a_near_name_stops_the_start_only_where_the_default_would_do_harm() {
+    for (text, nearest) in [
+        ("log.dir=/data\nlogs.dir=/logs", "log.dir"),
+        ("log.dirs=/data\nlogs.dir=/logs", "log.dir"),
+        ("log.unclean.leader.election.enable=false", "unclean.leader.election.enable"),
+        ("num.partitons=3", "num.partitions"),
+    ] {
+        let notes = notes(text);
+        let ending = format!("has no effect; did you mean {nearest}?");
+        assert!(matches!(&notes[..], [note] if note.ends_with(&ending)), "{text}: {notes:?}");
+    }
+    for (text, nearest) in [
+        ("logs.dir=/data", "log.dir"),
+        ("authorizer.classname=a", "authorizer.class.name"),
+        ("listener=SSL://:9093", "listeners"),
+    ] {
+        assert!(refused(text).ends_with(&format!("did you mean {nearest}?")), "{text}");
+    }
+}
+
+#[test]
+fn a_setting_of_no_listener_is_told() {
+    let of = |name| notes(&format!("{BROKER_AND_CONTROLLER}listener.name.{name}.ssl.client.auth=required"));
+    assert_eq!([of("plaintext"), of("controller")].concat(), [""; 0]);
+    assert!(of("PLAINTEXT")[0].ends_with("write the listener's name in lower case here"));
+    assert!(of("plaintxt")[0].contains("this node has no such listener"));
+}
+
+#[test]
+fn relative_log_dirs_are_known_by_their_absolute_paths() {
+    let here = std::env::current_dir().unwrap();
+    let text = format!("log.dirs=a,./b,{}/a\nmetadata.log.dir=b\ncordoned.log.dirs=a", here.display());
+    let Loaded { node, broker, .. } = load_file(&text, Options::default()).unwrap();
+    assert_eq!(node.log_dirs, [here.join("a"), here.join("b")]);
+    assert_eq!(node.metadata_log_dir, here.join("b"));
+    assert_eq!(broker.cordoned_log_dirs, [here.join("a").display().to_string()]);
 }

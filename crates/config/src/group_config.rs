@@ -1,0 +1,134 @@
+//! The stored settings of a group and of a client metrics subscription, as the code reads them.
+
+use crate::layers::Values;
+use crate::setting::{Scope, Setting};
+use crate::snapshot::snapshot;
+use crate::table;
+use crate::validity::duration_ms;
+use crate::value::{FromValue, InvalidValue, Value, not_in_the_table};
+
+snapshot! {
+    /// What an operator set for one group. A field is `None` where the broker's setting applies.
+    pub GroupConfig of Group {
+        consumer_assignment_interval_ms: Option<i32> = "consumer.assignment.interval.ms",
+        consumer_heartbeat_interval_ms: Option<i32> = "consumer.heartbeat.interval.ms",
+        consumer_session_timeout_ms: Option<i32> = "consumer.session.timeout.ms",
+        copies_dead_letters: bool = "errors.deadletterqueue.copy.record.enable",
+        dead_letter_topic: String = "errors.deadletterqueue.topic.name",
+        share_assignment_interval_ms: Option<i32> = "share.assignment.interval.ms",
+        share_auto_offset_reset: OffsetReset = "share.auto.offset.reset",
+        share_delivery_count_limit: Option<i32> = "share.delivery.count.limit",
+        share_heartbeat_interval_ms: Option<i32> = "share.heartbeat.interval.ms",
+        share_isolation_level: IsolationLevel = "share.isolation.level",
+        share_partition_max_record_locks: Option<i32> = "share.partition.max.record.locks",
+        share_record_lock_duration_ms: Option<i32> = "share.record.lock.duration.ms",
+        share_renew_acknowledge_enable: bool = "share.renew.acknowledge.enable",
+        share_session_timeout_ms: Option<i32> = "share.session.timeout.ms",
+        streams_acceptable_recovery_lag: Option<i64> = "streams.acceptable.recovery.lag",
+        streams_assignment_interval_ms: Option<i32> = "streams.assignment.interval.ms",
+        streams_assignor_name: Option<String> = "streams.assignor.name",
+        streams_heartbeat_interval_ms: Option<i32> = "streams.heartbeat.interval.ms",
+        streams_initial_rebalance_delay_ms: Option<i32> = "streams.initial.rebalance.delay.ms",
+        streams_num_standby_replicas: Option<i32> = "streams.num.standby.replicas",
+        streams_rack_aware_assignment_tags: Option<Vec<String>> = "streams.rack.aware.assignment.tags",
+        streams_session_timeout_ms: Option<i32> = "streams.session.timeout.ms",
+        streams_task_offset_interval_ms: Option<i32> = "streams.task.offset.interval.ms",
+    }
+}
+
+snapshot! {
+    /// A client metrics subscription (KIP-714).
+    pub ClientMetricsConfig of ClientMetrics {
+        interval_ms: i32 = "interval.ms",
+        selectors: Vec<String> = "match",
+        metrics: Vec<String> = "metrics",
+    }
+}
+
+impl GroupConfig {
+    /// Reads a group's stored settings. Names that the table lacks are passed over.
+    ///
+    /// # Errors
+    /// A value is not valid. Only another program or version can have stored it.
+    pub fn new(stored: &Values) -> Result<Self, InvalidValue> {
+        let unset = |setting: &Setting| match setting.broker_name {
+            Some(_) => Value::Null,
+            None => setting.default_value(),
+        };
+        let mut config = Self::read(unset);
+        each_value(Scope::Group, stored, |name, value| config.set(name, value))?;
+        Ok(config)
+    }
+}
+
+impl ClientMetricsConfig {
+    /// Reads a subscription's stored settings, as [`GroupConfig::new`] reads a group's.
+    pub fn new(stored: &Values) -> Result<Self, InvalidValue> {
+        let mut config = Self::read(Setting::default_value);
+        each_value(Scope::ClientMetrics, stored, |name, value| config.set(name, value))?;
+        Ok(config)
+    }
+}
+
+fn each_value(scope: Scope, stored: &Values, mut take: impl FnMut(&str, Value)) -> Result<(), InvalidValue> {
+    for (name, text) in stored {
+        if let Some(setting) = table::find(scope, name) {
+            take(name, setting.parse(text)?);
+        }
+    }
+    Ok(())
+}
+
+/// Where a share group begins with a partition that it has never consumed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OffsetReset {
+    /// At the log start.
+    Earliest,
+    /// At the log end.
+    Latest,
+    /// At the first record that is no older than a duration.
+    ByDuration {
+        /// The duration.
+        ms: i64,
+    },
+}
+
+impl OffsetReset {
+    /// The duration is read as Java reads it: in any case, and with a comma or a point before a fraction.
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        match text {
+            "earliest" => Some(Self::Earliest),
+            "latest" => Some(Self::Latest),
+            _ => {
+                let duration = text.strip_prefix("by_duration:")?.to_ascii_uppercase().replace(',', ".");
+                Some(Self::ByDuration { ms: duration_ms(&duration)? })
+            }
+        }
+    }
+}
+
+impl FromValue for OffsetReset {
+    fn from_value(value: Value) -> Self {
+        let text = String::from_value(value);
+        Self::parse(&text).unwrap_or_else(|| not_in_the_table(&text))
+    }
+}
+
+/// Which records of transactions a share group gets.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum IsolationLevel {
+    /// Only committed ones.
+    ReadCommitted,
+    /// All.
+    ReadUncommitted,
+}
+
+impl FromValue for IsolationLevel {
+    fn from_value(value: Value) -> Self {
+        match String::from_value(value).as_str() {
+            "read_committed" => Self::ReadCommitted,
+            "read_uncommitted" => Self::ReadUncommitted,
+            other => not_in_the_table(other),
+        }
+    }
+}
