@@ -21,13 +21,6 @@ pub(crate) fn list(json: &Path) -> Result<BTreeSet<String>> {
     Ok(lines.filter(is_promise).collect())
 }
 
-/// Returns whether `library`, whose own lines are `own`, re-exports the item that a line is about.
-pub(crate) fn is_reached(line: &str, library: &str, own: &BTreeSet<String>) -> bool {
-    let Some((_, path)) = line.split_once(&format!("{library}::")) else { return true };
-    let first = path.split(|c| !is_in_name(c)).next().unwrap_or_default();
-    own.contains(&format!("pub use {library}::{first}"))
-}
-
 /// Keeps the path of the item itself, and only the last name of every other path.
 fn shorten(line: &str) -> String {
     let mut keeps_path = !line.starts_with("impl");
@@ -45,7 +38,7 @@ fn shorten(line: &str) -> String {
     short
 }
 
-fn is_in_name(c: char) -> bool {
+pub(crate) fn is_in_name(c: char) -> bool {
     c.is_alphanumeric() || c == '_'
 }
 
@@ -58,12 +51,5 @@ mod tests {
         let line = "pub fn klamm_x::a::T::f(&self, klamm_x::inner::U<core::time::Duration>) -> Self::Item";
         assert_eq!(shorten(line), "pub fn klamm_x::a::T::f(&self, U<Duration>) -> Self::Item");
         assert_eq!(shorten("impl core::marker::Send for klamm_x::inner::U"), "impl Send for U");
-    }
-
-    #[test]
-    fn an_item_counts_only_if_it_is_exported_again() {
-        let own = BTreeSet::from(["pub use klamm_x::T".to_owned()]);
-        assert!(is_reached("pub fn klamm_x::T::f()", "klamm_x", &own));
-        assert!(!is_reached("pub fn klamm_x::Tail::f()", "klamm_x", &own));
     }
 }

@@ -11,16 +11,17 @@ use std::process::ExitCode;
 use std::{env, fs};
 
 mod items;
+mod reexports;
 mod shapes;
 
-/// The libraries under the promise, each with the crate whose items it re-exports.
-const LIBRARIES: [(&str, Option<&str>); 6] = [
-    ("klamm_client", None),
-    ("klamm_streams", None),
-    ("klamm_embedded", None),
-    ("klamm_connect", Some("klamm_connect_api")),
-    ("klamm_connect_api", None),
-    ("klamm_registry", None),
+/// The libraries under the promise, each with the crates whose items it re-exports.
+const LIBRARIES: [(&str, &[&str]); 6] = [
+    ("klamm_client", &["klamm_net", "klamm_protocol", "klamm_records", "klamm_security"]),
+    ("klamm_streams", &[]),
+    ("klamm_embedded", &[]),
+    ("klamm_connect", &["klamm_connect_api"]),
+    ("klamm_connect_api", &[]),
+    ("klamm_registry", &[]),
 ];
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
@@ -49,15 +50,13 @@ fn main() -> Result<ExitCode> {
 }
 
 /// Returns the lines of a library. Rustdoc's JSON only names items of other crates, so they are read there.
-fn describe(docs: &Path, library: &str, inner: Option<&str>) -> Result<BTreeSet<String>> {
+fn describe(docs: &Path, library: &str, inner: &[&str]) -> Result<BTreeSet<String>> {
     let json = |name: &str| docs.join(format!("{name}.json"));
-    let mut lines = items::list(&json(library))?;
-    lines.extend(shapes::list(&json(library))?);
-    if let Some(inner) = inner {
-        let renamed = items::list(&json(inner))?.into_iter().map(|line| line.replace(inner, library));
-        let reached: Vec<String> = renamed.filter(|line| items::is_reached(line, library, &lines)).collect();
+    let lines_of = |name: &str| -> Result<_> { Ok(&items::list(&json(name))? | &shapes::list(&json(name))?) };
+    let mut lines = lines_of(library)?;
+    for name in inner {
+        let reached = reexports::reached((library, &lines), (name, &lines_of(name)?));
         lines.extend(reached);
-        lines.extend(shapes::list(&json(inner))?);
     }
     Ok(lines)
 }

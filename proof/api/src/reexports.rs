@@ -1,0 +1,55 @@
+//! Items that a library exports from another crate, under the paths that its users write.
+
+use std::collections::BTreeSet;
+
+use crate::items::is_in_name;
+
+/// A crate's name and its lines.
+type Described<'a> = (&'a str, &'a BTreeSet<String>);
+
+/// Returns the lines of `inner` that are about items which the library exports.
+pub(crate) fn reached((library, own): Described<'_>, (inner, lines): Described<'_>) -> Vec<String> {
+    let exports_all = own.contains(&format!("pub use {library}::<<{inner}::*>>"));
+    let is_exported = |name: &str| exports_all || own.contains(&format!("pub use {library}::{name}"));
+    let (mut reached, mut names) = (Vec::new(), BTreeSet::new());
+    for line in lines {
+        let Some((before, rest)) = line.split_once(&format!("{inner}::")) else { continue };
+        let (path, after) = rest.split_at(rest.find(|c| !is_in_name(c) && c != ':').unwrap_or(rest.len()));
+        let path: Vec<&str> = path.split("::").skip_while(|name| !is_exported(name)).collect();
+        if !path.is_empty() {
+            reached.push(format!("{before}{library}::{}{after}", path.join("::")));
+            names.extend(path.into_iter().map(|name| name.trim_end_matches(':')));
+        }
+    }
+    // Implementations and shapes name their type without a path.
+    let is_reached = |line: &&String| subject(line).is_some_and(|name| exports_all || names.contains(name));
+    reached.extend(lines.iter().filter(is_reached).cloned());
+    reached
+}
+
+/// Returns the type that an `impl` or `whole` line is about.
+fn subject(line: &str) -> Option<&str> {
+    let rest = match line.strip_prefix("whole ") {
+        Some(shape) => shape.split_once(' ')?.1,
+        None => line.strip_prefix("impl")?.split_once(" for ")?.1,
+    };
+    rest.split(|c| !is_in_name(c)).next()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_item_counts_only_if_it_is_exported_again() {
+        let own = BTreeSet::from(["pub use klamm_x::T".to_owned()]);
+        let inner = [
+            "pub fn klamm_y::a::T::f()",
+            "pub fn klamm_y::Tail::f()",
+            "impl Send for T",
+            "impl Send for Tail",
+        ];
+        let reached = reached(("klamm_x", &own), ("klamm_y", &inner.map(str::to_owned).into()));
+        assert_eq!(reached, ["pub fn klamm_x::T::f()", "impl Send for T"]);
+    }
+}
