@@ -22,6 +22,7 @@ pub mod alter;
 pub mod describe;
 pub mod endpoint;
 pub mod load;
+pub mod pattern;
 pub mod properties;
 pub mod providers;
 pub mod reference;

@@ -11,8 +11,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
-use regex::Regex;
-
+use crate::pattern::Pattern;
 use crate::{properties, text};
 
 /// Where the classes of Kafka's providers are.
@@ -102,9 +101,9 @@ impl Provider {
             return Err("a variable of the environment has no path: write ${provider:NAME}".to_owned());
         }
         if let Some(pattern) = &self.pattern {
-            let whole = Regex::new(&format!("^(?:{pattern})$"))
+            let allowed = Pattern::new(pattern)
                 .map_err(|_| format!("allowlist.pattern '{pattern}' is not a regular expression"))?;
-            if !whole.is_match(key) {
+            if !allowed.matches(key).map_err(|error| format!("allowlist.pattern: {error}"))? {
                 return Err(format!("allowlist.pattern '{pattern}' does not allow {key}"));
             }
         }

@@ -3,6 +3,7 @@
 mod alter;
 mod describe;
 mod load;
+mod pattern;
 mod properties;
 mod reference;
 mod table;
