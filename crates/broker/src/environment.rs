@@ -11,6 +11,7 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 use klamm_config::Listener;
 use klamm_log::disk::Disk;
 use klamm_net::Network;
+use klamm_protocol::Uuid;
 use tokio::sync::oneshot;
 
 use crate::log_level::LogLevel;
@@ -145,6 +146,17 @@ impl Random for SystemRandom {
         match rustix::rand::getrandom(&mut bytes, flags) {
             Ok(16) => u128::from_ne_bytes(bytes),
             other => unreachable!("the kernel's random source gave {other:?} for 16 bytes"),
+        }
+    }
+}
+
+/// A random id whose text does not begin with a dash, which command lines would take for an option.
+pub(crate) fn random_uuid(environment: &Environment) -> Uuid {
+    loop {
+        let versioned = environment.random.next_u128() & !(0xf << 76 | 0x3 << 62) | 0x4 << 76 | 0x2 << 62;
+        let id = Uuid(versioned.to_be_bytes());
+        if !id.to_string().starts_with('-') {
+            return id;
         }
     }
 }

@@ -1,19 +1,25 @@
 //! The broker: accepts connections, handles requests, and drives the machines that decide.
 
 mod broker;
+mod connection_count;
 mod connections;
 mod controller;
 mod coordinators;
 pub mod environment;
 mod handlers;
+mod internal_topics;
 mod limits;
 mod log_level;
 mod metrics;
+mod node;
 mod observer;
 mod peers;
 mod replicas;
+mod requests;
+mod response;
 mod security;
 mod server;
+mod share;
 mod tier;
 mod worker_threads;
 

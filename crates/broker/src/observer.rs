@@ -44,7 +44,7 @@ impl Observer {
     /// The replicas that are here, in the order of topic id and index; none if the node is gone.
     pub fn replicas(&self) -> Vec<(TopicIdPartition, ReplicaStatus)> {
         let Some(broker) = self.0.upgrade() else { return Vec::new() };
-        let hosted = broker.hosted();
+        let hosted = broker.replicas().hosted();
         let mut replicas: Vec<_> = hosted.partitions().map(|partition| status(partition)).collect();
         replicas.sort_unstable_by_key(|(id, _)| *id);
         replicas

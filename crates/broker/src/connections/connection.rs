@@ -17,11 +17,11 @@ use klamm_net::{BufferPool, FrameError, Inbound, Outbound, Stream};
 use tokio::time::{Instant, Sleep};
 
 use crate::broker::Broker;
-use crate::connections::dispatch;
-use crate::connections::peer::Peer;
-use crate::connections::request::{LaterResponse, Outcome, RequestError, Response};
 use crate::controller::dead_brokers;
+use crate::handlers::dispatch;
 use crate::limits::{AUTHENTICATION_MS_MAX, REQUESTS_IN_FLIGHT_MAX, SHUTDOWN_GRACE_MS, UNSENT_BYTES_MAX};
+use crate::response::{LaterResponse, Outcome, RequestError, Response};
+use crate::security::peer::Peer;
 
 /// The idle time of connections that may be idle for ever (`connections.max.idle.ms` below 0).
 const NEVER: Duration = Duration::from_secs(60 * 60 * 24 * 365);
@@ -76,7 +76,7 @@ pub(crate) async fn serve(broker: Arc<Broker>, stream: Stream, peer: Peer, pool:
     }
     connection.report(&closed);
     let (broker, connection_id) = (&connection.broker, connection.peer.connection_id);
-    broker.shared_partitions().disconnected(broker, connection_id);
+    broker.shared_partitions().disconnected(connection_id);
     if matches!(closed, Closed::ByPeer | Closed::Io(_)) {
         connection.tell_of_lost_broker();
     }
@@ -118,7 +118,7 @@ impl Connection {
         let idle_limit = u64::try_from(config.connections_max_idle_ms).map_or(NEVER, Duration::from_millis);
         let awaits_login = peer.session.awaits_login();
         let frame_bytes_max = match awaits_login {
-            true => broker.security.config.sasl_server_max_receive_size,
+            true => broker.security().config().sasl_server_max_receive_size,
             false => config.socket_request_max_bytes,
         };
         let login_limit = awaits_login.then(|| idle_limit.min(Duration::from_millis(AUTHENTICATION_MS_MAX)));
@@ -226,10 +226,10 @@ impl Connection {
         let frame = self.inbound.frame(range);
         let mut outcome = dispatch::handle(&self.broker, &self.peer, frame, self.last_read)?;
         // The frames of a login hold secrets, and may have no request header.
-        if let Some(spans) = self.broker.metrics().spans.get()
+        if let Some(spans) = self.broker.metrics().spans()
             && self.login_deadline.is_none()
         {
-            outcome = spans.trace(&self.broker, &self.peer, frame, self.last_read, outcome);
+            outcome = spans.trace(self.broker.metrics(), &self.peer, frame, self.last_read, outcome);
         }
         match outcome {
             Outcome::Respond(response) if self.unanswered.is_empty() => self.queue(response),
@@ -257,7 +257,7 @@ impl Connection {
     }
 
     fn failed_login_delay(&self) -> Duration {
-        let delay_ms = self.broker.security.config.connection_failed_authentication_delay_ms;
+        let delay_ms = self.broker.security().config().connection_failed_authentication_delay_ms;
         Duration::from_millis(delay_ms.max(0) as u64)
     }
 
@@ -324,7 +324,7 @@ impl Connection {
     /// A broker whose heartbeats came over this connection may be gone.
     fn tell_of_lost_broker(&self) {
         if let Some(incarnation) = *self.peer.heartbeats_of.lock() {
-            dead_brokers::connection_ended(&self.broker, incarnation);
+            dead_brokers::connection_ended(self.broker.controller_client(), incarnation);
         }
     }
 

@@ -7,14 +7,14 @@ use klamm_net::Stream;
 use klamm_net::tls::TlsFailure;
 
 use crate::broker::Broker;
-use crate::connections::peer::Peer;
 use crate::limits::AUTHENTICATION_MS_MAX;
 use crate::security::authentication::Session;
+use crate::security::peer::Peer;
 
 /// Returns the stream to serve, and gives the peer the principal of its certificate. `None` if the client is
 /// refused or gone.
 pub(super) async fn secure(broker: &Broker, stream: Stream, peer: &mut Peer) -> Option<Stream> {
-    let security = broker.security.listener(&peer.listener)?;
+    let security = broker.security().listener(&peer.listener)?;
     let Some(tls) = &security.tls else { return Some(stream) };
     let idle_ms = u64::try_from(broker.config().connections_max_idle_ms).unwrap_or(u64::MAX);
     let limit = Duration::from_millis(AUTHENTICATION_MS_MAX.min(idle_ms));

@@ -9,14 +9,13 @@ use klamm_net::{Accepted, Listener};
 use klamm_security::Principal;
 
 use crate::broker::Broker;
-use crate::connections::connection;
-use crate::connections::connection_count::Refused;
-use crate::connections::handshake;
-use crate::connections::peer::{ListenerRole, Peer};
+use crate::connection_count::Refused;
+use crate::connections::{connection, handshake};
 use crate::environment::{Environment, Place};
 use crate::limits::ACCEPT_RETRY_MS;
 use crate::security::authentication::Session;
 use crate::security::connection_rates::Pacer;
+use crate::security::peer::{ListenerRole, Peer};
 use crate::worker_threads::worker_pool;
 
 /// A connection's place in the count, given back when dropped.
@@ -49,7 +48,10 @@ pub(crate) async fn accept_all(
     loop {
         match listener.accept().await {
             Ok(accepted) => {
-                let Some(accepted) = pacer.admit(&broker, accepted).await else { continue };
+                let Some(accepted) = pacer.admit(broker.security(), broker.connections(), accepted).await
+                else {
+                    continue;
+                };
                 if is_limited {
                     let max = || broker.config().max_connections.max(0) as usize;
                     broker.connections().place(max).await;
@@ -78,7 +80,7 @@ fn hand_over(
         Ok(admitted) => admitted,
         Err(refused) => return tracing::warn!("refused a connection from {address}: {refused}"),
     };
-    let security = broker.security.listener(name);
+    let security = broker.security().listener(name);
     let mut peer = Peer {
         connection_id,
         address,

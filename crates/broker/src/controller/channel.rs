@@ -1,5 +1,6 @@
 //! Requests of a broker to the active controller, on this node or another.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_controller::{Controller, Decision, Step};
@@ -13,9 +14,10 @@ use klamm_protocol::{ApiKey, ErrorCode, Request};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use super::decision::ControllerHandle;
 use super::status::ActiveController;
-use crate::broker::Broker;
-use crate::peers::PeerError;
+use crate::node::Node;
+use crate::peers::{PeerError, Peers};
 
 /// How long to wait before asking again when nothing new is heard of the active controller.
 const RETRY_MS: u64 = 50;
@@ -46,7 +48,32 @@ pub(crate) struct ControllerUnavailable {
     last: Option<PeerError>,
 }
 
-impl Broker {
+/// A node's way to the active controller.
+pub(crate) struct ControllerClient {
+    node: Arc<Node>,
+    handle: ControllerHandle,
+    controllers: Peers,
+}
+
+impl ControllerClient {
+    pub(crate) fn new(node: Arc<Node>, handle: ControllerHandle, controllers: Peers) -> Self {
+        Self { node, handle, controllers }
+    }
+
+    pub(crate) fn node(&self) -> &Arc<Node> {
+        &self.node
+    }
+
+    /// This node's own replica of the metadata log, and its controller.
+    pub(crate) fn handle(&self) -> &ControllerHandle {
+        &self.handle
+    }
+
+    /// Connections to the controllers' listener of other nodes.
+    pub(crate) fn controllers(&self) -> &Peers {
+        &self.controllers
+    }
+
     /// Asks the active controller: in process when it is here, else over the wire. Keeps asking up to
     /// `timeout` while there is none, or while the one that was asked says that it is not. What was asked may
     /// have been carried out although no answer came.
@@ -79,7 +106,7 @@ impl Broker {
         deadline: Instant,
         mut attempt: impl FnMut(ActiveController) -> F,
     ) -> Option<T> {
-        let mut active = self.controller().active_controller();
+        let mut active = self.handle.active_controller();
         let asking = async {
             loop {
                 let known = active.borrow_and_update().clone();
@@ -107,10 +134,10 @@ impl Broker {
         if controller.is_here {
             let decide =
                 move |controller: &mut Controller, step: &mut Step<'_>| request.decide(controller, step);
-            return Ok(self.controller().decide_mut(decide).await.ok());
+            return Ok(self.handle.decide_mut(decide).await.ok());
         }
         let left = deadline.saturating_duration_since(Instant::now());
-        let response = self.controllers().call(&controller.host, controller.port, &request, left).await?;
+        let response = self.controllers.call(&controller.host, controller.port, &request, left).await?;
         Ok(Some(response).filter(|response| R::error_code(response) != ErrorCode::NOT_CONTROLLER))
     }
 }

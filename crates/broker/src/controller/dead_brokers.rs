@@ -11,9 +11,7 @@ use std::time::Duration;
 use klamm_controller::Decision;
 use klamm_metadata::MetadataImage;
 
-use crate::broker::Broker;
-use crate::connections::peer::Incarnation;
-use crate::controller::Unavailable;
+use crate::controller::{ControllerClient, Unavailable};
 use crate::environment::Place;
 use crate::peers::PeerAddress;
 
@@ -23,19 +21,26 @@ const TRIES_AFTER_MS: [u64; 4] = [0, 10, 50, 200];
 /// How long a dial may take. A port that does not answer is not one that refuses.
 const DIAL_MS_MAX: u64 = 1000;
 
+/// One start of a broker.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Incarnation {
+    pub(crate) broker_id: i32,
+    pub(crate) broker_epoch: i64,
+}
+
 /// A connection has ended over which a broker's heartbeats came.
-pub(crate) fn connection_ended(broker: &Arc<Broker>, incarnation: Incarnation) {
-    let losing = broker.clone();
-    broker.environment().spawn(Place::Control, move || async move {
+pub(crate) fn connection_ended(client: &Arc<ControllerClient>, incarnation: Incarnation) {
+    let losing = client.clone();
+    client.node().environment().spawn(Place::Control, move || async move {
         if lose_contact(&losing, incarnation).await.is_ok() {
             fence_if_dead(&losing, incarnation).await;
         }
     });
 }
 
-async fn lose_contact(broker: &Broker, incarnation: Incarnation) -> Result<(), Unavailable> {
+async fn lose_contact(client: &ControllerClient, incarnation: Incarnation) -> Result<(), Unavailable> {
     let Incarnation { broker_id, broker_epoch } = incarnation;
-    let noted = broker.controller().decide_mut(move |controller, _| {
+    let noted = client.handle().decide_mut(move |controller, _| {
         controller.lose_contact(broker_id, broker_epoch);
         Decision { records: Vec::new(), response: () }
     });
@@ -43,13 +48,13 @@ async fn lose_contact(broker: &Broker, incarnation: Incarnation) -> Result<(), U
 }
 
 /// Looks after all brokers whenever this node's controller takes over. Ends with the node.
-pub(crate) async fn look_on_takeover(broker: Arc<Broker>) {
-    let mut active = broker.controller().active_controller();
+pub(crate) async fn look_on_takeover(client: Arc<ControllerClient>) {
+    let mut active = client.handle().active_controller();
     while active.changed().await.is_ok() {
         let is_here = active.borrow_and_update().as_ref().is_some_and(|active| active.is_here);
         if is_here {
-            for incarnation in others_alive(&broker.image(), broker.node_id()) {
-                connection_ended(&broker, incarnation);
+            for incarnation in others_alive(&client.node().image(), client.node().node_id()) {
+                connection_ended(&client, incarnation);
             }
         }
     }
@@ -62,15 +67,15 @@ fn others_alive(image: &MetadataImage, node_id: i32) -> Vec<Incarnation> {
 
 /// Fences the broker if all its ports refuse connections: one of them alone may be meant for networks that
 /// this node is not in.
-async fn fence_if_dead(broker: &Broker, incarnation: Incarnation) {
+async fn fence_if_dead(client: &ControllerClient, incarnation: Incarnation) {
     for after_ms in TRIES_AFTER_MS {
         tokio::time::sleep(Duration::from_millis(after_ms)).await;
-        let addresses = addresses_of(&broker.image(), incarnation);
+        let addresses = addresses_of(&client.node().image(), incarnation);
         if addresses.is_empty() {
             return;
         }
-        if all_refuse(broker, &addresses).await {
-            return fence(broker, incarnation).await;
+        if all_refuse(client, &addresses).await {
+            return fence(client, incarnation).await;
         }
     }
 }
@@ -83,26 +88,25 @@ fn addresses_of(image: &MetadataImage, incarnation: Incarnation) -> Vec<PeerAddr
     endpoints.map(|endpoint| PeerAddress { host: endpoint.host.to_string(), port: endpoint.port }).collect()
 }
 
-async fn all_refuse(broker: &Broker, addresses: &[PeerAddress]) -> bool {
+async fn all_refuse(client: &ControllerClient, addresses: &[PeerAddress]) -> bool {
     for address in addresses {
-        if !refuses(broker, address).await {
+        if !refuses(client, address).await {
             return false;
         }
     }
     true
 }
 
-async fn refuses(broker: &Broker, address: &PeerAddress) -> bool {
-    let dialled = broker.environment().network.dial(&address.host, address.port);
+async fn refuses(client: &ControllerClient, address: &PeerAddress) -> bool {
+    let dialled = client.node().environment().network.dial(&address.host, address.port);
     let dialled = tokio::time::timeout(Duration::from_millis(DIAL_MS_MAX), dialled).await;
     matches!(dialled, Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused)
 }
 
-async fn fence(broker: &Broker, incarnation: Incarnation) {
+async fn fence(client: &ControllerClient, incarnation: Incarnation) {
     let Incarnation { broker_id, broker_epoch } = incarnation;
     tracing::warn!("broker {broker_id} is fenced: its process has ended");
-    let fenced =
-        broker.controller().decide(move |controller, _| controller.fence_gone(broker_id, broker_epoch));
+    let fenced = client.handle().decide(move |controller, _| controller.fence_gone(broker_id, broker_epoch));
     if fenced.await.is_err() {
         tracing::debug!("broker {broker_id} was not fenced: the controller is not active here any more");
     }

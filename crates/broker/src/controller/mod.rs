@@ -29,8 +29,9 @@ mod publication;
 mod replica_request;
 mod snapshots;
 mod status;
+mod topic_creation;
 
-pub(crate) use channel::NodeRequest;
+pub(crate) use channel::{ControllerClient, NodeRequest};
 pub(crate) use decision::{ControllerHandle, Requests, Unavailable};
 pub use driver::DriverError;
 pub(crate) use driver::{Driver, DriverParts, Publisher};
@@ -44,3 +45,4 @@ pub(crate) use periodic_elections::PeriodicElections;
 pub(crate) use replica_request::{ReplicaRequest, Told};
 pub(crate) use snapshots::SnapshotPolicy;
 pub(crate) use status::{ActiveController, ReplicaStatus};
+pub(crate) use topic_creation::Failures;

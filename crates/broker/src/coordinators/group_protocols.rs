@@ -5,7 +5,7 @@
 
 use klamm_metadata::features::{GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION};
 
-use crate::broker::Broker;
+use crate::node::Node;
 
 /// A protocol that can be turned off. The classic one cannot.
 #[derive(Clone, Copy)]
@@ -17,16 +17,16 @@ pub(crate) enum GroupProtocol {
 
 impl GroupProtocol {
     /// Returns the message for members if the protocol is turned off.
-    pub(crate) fn refusal(self, broker: &Broker) -> Option<String> {
+    pub(crate) fn refusal(self, node: &Node) -> Option<String> {
         let (feature, name) = match self {
             Self::Consumer => (GROUP_VERSION.name, Some("consumer")),
             Self::Share => (SHARE_VERSION.name, None),
             Self::Streams => (STREAMS_VERSION.name, Some("streams")),
         };
-        if broker.image().features.level(feature) == 0 {
+        if node.image().features.level(feature) == 0 {
             return Some(format!("the cluster's feature {feature} is at level 0; upgrade it to 1"));
         }
-        let (name, config) = (name?, broker.config());
+        let (name, config) = (name?, node.config());
         let is_served =
             config.group_coordinator_rebalance_protocols.iter().any(|it| it.eq_ignore_ascii_case(name));
         (!is_served).then(|| format!("the broker's group.coordinator.rebalance.protocols lacks {name}"))

@@ -12,8 +12,8 @@ use klamm_protocol::{DecodeError, EncodeError, ErrorCode, Uuid, Writer};
 use klamm_records::{AcceptedBatch, BatchBuilder, EndTxnMarker, NO_SEQUENCE, NewRecord};
 
 use super::driver::{self, Coordinator};
-use super::internal_topics::CONSUMER_OFFSETS;
 use super::machine::{self, Answers, Machine};
+use crate::internal_topics::CONSUMER_OFFSETS;
 use crate::replicas::partition::TransactionRules;
 
 /// Coordinates groups and their offsets.

@@ -1,13 +1,13 @@
 //! The coordinators that run on this broker, one machine for each partition of an internal topic that is led
 //! here.
 //!
-//! To add one: implement [`machine::Machine`] for it, and give it a field in [`Coordinators`].
+//! To add one: implement [`machine::Machine`] for it, and give it a field in [`Machines`].
 
+mod automatic_topics;
 pub(crate) mod driver;
 pub(crate) mod group_protocols;
 pub(crate) mod group_settings;
 pub(crate) mod groups;
-pub(crate) mod internal_topics;
 pub(crate) mod machine;
 pub(crate) mod producer_ids;
 pub(crate) mod share_groups;
@@ -17,29 +17,102 @@ pub(crate) mod transactions;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use klamm_config::BrokerConfig;
 use klamm_metadata::{MetadataDelta, MetadataImage, Topic};
 use klamm_protocol::Uuid;
 
 use crate::environment::{Environment, Place};
+use crate::internal_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE, is_internal};
+use crate::node::Node;
+use crate::replicas::Replicas;
 use crate::replicas::partition::Partition;
 use groups::GroupCoordinator;
-use internal_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
 use producer_ids::ProducerIds;
 use share_state::ShareCoordinator;
 use transactions::TransactionCoordinator;
 
 /// All coordinators of a broker.
 pub(crate) struct Coordinators {
-    pub(crate) groups: Arc<GroupCoordinator>,
-    pub(crate) share_states: Arc<ShareCoordinator>,
-    pub(crate) transactions: Arc<TransactionCoordinator>,
-    pub(crate) producer_ids: ProducerIds,
+    replicas: Arc<Replicas>,
+    machines: Machines,
+    producer_ids: ProducerIds,
+}
+
+/// The machines of the three internal topics.
+pub(crate) struct Machines {
+    groups: Arc<GroupCoordinator>,
+    share_states: Arc<ShareCoordinator>,
+    transactions: Arc<TransactionCoordinator>,
 }
 
 impl Coordinators {
-    /// True if a coordinator replays the partitions of `topic`.
-    pub(crate) fn coordinates(&self, topic: &str) -> bool {
-        matches!(topic, CONSUMER_OFFSETS | SHARE_GROUP_STATE | TRANSACTION_STATE)
+    /// Returns coordinators that lead no partition yet.
+    pub(crate) fn new(replicas: Arc<Replicas>) -> Self {
+        let machines = Machines::new(replicas.node().environment(), &replicas.node().config());
+        Self { replicas, machines, producer_ids: ProducerIds::default() }
+    }
+
+    pub(crate) fn node(&self) -> &Arc<Node> {
+        self.replicas.node()
+    }
+
+    pub(crate) fn replicas(&self) -> &Arc<Replicas> {
+        &self.replicas
+    }
+
+    pub(crate) fn machines(&self) -> &Machines {
+        &self.machines
+    }
+
+    pub(crate) fn groups(&self) -> &Arc<GroupCoordinator> {
+        &self.machines.groups
+    }
+
+    /// The share coordinators that are here.
+    pub(crate) fn share_states(&self) -> &Arc<ShareCoordinator> {
+        &self.machines.share_states
+    }
+
+    pub(crate) fn transactions(&self) -> &Arc<TransactionCoordinator> {
+        &self.machines.transactions
+    }
+
+    /// The partition of `__consumer_offsets` that a group belongs to.
+    pub(crate) fn group_partition(&self, group_id: &str) -> i32 {
+        self.machines.groups.partition_for(group_id, &self.node().image())
+    }
+
+    /// The partition of `__transaction_state` that a transactional id belongs to.
+    pub(crate) fn transaction_partition(&self, transactional_id: &str) -> i32 {
+        self.machines.transactions.partition_for(transactional_id, &self.node().image())
+    }
+
+    /// Producer ids that nobody has.
+    pub(crate) fn producer_ids(&self) -> &ProducerIds {
+        &self.producer_ids
+    }
+}
+
+impl Machines {
+    fn new(environment: &Environment, config: &BrokerConfig) -> Self {
+        let offsets_partitions = config.offsets_topic_num_partitions;
+        let groups =
+            GroupCoordinator::new(environment.clone(), group_settings::read(config), offsets_partitions);
+        let share_states = ShareCoordinator::new(
+            environment.clone(),
+            group_settings::read_share_state(config),
+            config.share_coordinator_state_topic_num_partitions,
+        );
+        let transactions = TransactionCoordinator::new(
+            environment.clone(),
+            transactions::settings(config),
+            config.transaction_state_log_num_partitions,
+        );
+        Self {
+            groups: Arc::new(groups),
+            share_states: Arc::new(share_states),
+            transactions: Arc::new(transactions),
+        }
     }
 
     /// This broker leads a partition now. Partitions of ordinary topics concern no coordinator.
@@ -62,16 +135,16 @@ impl Coordinators {
         }
     }
 
-    /// Tells the coordinators what the cluster's metadata is now. To be called before [`Coordinators::led`].
+    /// Tells the coordinators what the cluster's metadata is now. To be called before [`Machines::led`].
     pub(crate) fn follow_metadata(&self, image: &Arc<MetadataImage>, delta: &MetadataDelta) {
         self.groups.follow_metadata(image, delta);
         self.transactions.follow_metadata(image, delta);
     }
 
-    /// Topics are gone, internal ones perhaps among them. To be called before [`Coordinators::led`]: a topic
+    /// Topics are gone, internal ones perhaps among them. To be called before [`Machines::led`]: a topic
     /// may have been made anew under the same name at once.
     pub(crate) fn topics_deleted(&self, deleted: &BTreeMap<Uuid, Arc<Topic>>) {
-        for topic in deleted.values().filter(|topic| self.coordinates(&topic.name)) {
+        for topic in deleted.values().filter(|topic| is_internal(&topic.name)) {
             topic.partitions().for_each(|(index, _)| self.lost(&topic.name, index));
         }
         let gone: Vec<(Uuid, &str)> = deleted.values().map(|topic| (topic.id, &*topic.name)).collect();
@@ -113,11 +186,10 @@ mod tests {
         let deleted = [(topic_id, image.topics.by_id(topic_id).unwrap().clone())].into();
         let groups = Arc::new(GroupCoordinator::new(environment(), GroupSettings::default(), 1));
         let settings = TransactionSettings::default();
-        let coordinators = Coordinators {
+        let coordinators = Machines {
             groups: groups.clone(),
             share_states: Arc::new(ShareCoordinator::new(environment(), ShareStateSettings::default(), 1)),
             transactions: Arc::new(TransactionCoordinator::new(environment(), settings, 1)),
-            producer_ids: ProducerIds::default(),
         };
         coordinators.led(partition(CONSUMER_OFFSETS));
         coordinators.topics_deleted(&deleted);

@@ -4,7 +4,7 @@ use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::AllocateProducerIdsRequest;
 use parking_lot::Mutex;
 
-use crate::broker::Broker;
+use crate::controller::ControllerClient;
 
 /// The rest of the present block.
 #[derive(Default)]
@@ -24,20 +24,23 @@ impl ProducerIds {
     /// # Errors
     /// The controller's refusal, or `COORDINATOR_LOAD_IN_PROGRESS` while there is no controller; both can be
     /// tried again.
-    pub(crate) async fn take_or_allocate(&self, broker: &Broker) -> Result<i64, ErrorCode> {
+    pub(crate) async fn take_or_allocate(&self, controller: &ControllerClient) -> Result<i64, ErrorCode> {
         let _turn = self.allocating.lock().await;
         loop {
             if let Some(id) = self.take() {
                 return Ok(id);
             }
-            *self.block.lock() = allocate(broker).await?;
+            *self.block.lock() = allocate(controller).await?;
         }
     }
 }
 
-async fn allocate(broker: &Broker) -> Result<std::ops::Range<i64>, ErrorCode> {
-    let request = AllocateProducerIdsRequest { broker_id: broker.node_id(), broker_epoch: broker.epoch() };
-    let asked = broker.ask_controller(request, broker.controller_timeout()).await;
+async fn allocate(controller: &ControllerClient) -> Result<std::ops::Range<i64>, ErrorCode> {
+    let request = AllocateProducerIdsRequest {
+        broker_id: controller.node().node_id(),
+        broker_epoch: controller.node().epoch(),
+    };
+    let asked = controller.ask_controller(request, controller.node().controller_timeout()).await;
     let response = asked.map_err(|_| ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)?;
     response.error_code.check()?;
     let start = response.producer_id_start;

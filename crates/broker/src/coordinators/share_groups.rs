@@ -13,12 +13,12 @@ use klamm_protocol::{ErrorCode, Uuid};
 use super::driver::moment;
 use super::groups::{Caller, Reply};
 use super::share_state::ShareStateRequest;
-use crate::broker::Broker;
+use crate::coordinators::Coordinators;
 
 /// Why the states of some partitions are not as they should be.
 pub(crate) type StateErrors = BTreeMap<(Uuid, i32), ErrorCode>;
 
-impl Broker {
+impl Coordinators {
     /// Initialises states and tells the group's coordinator. What could not be initialised is tried again
     /// with a later heartbeat.
     pub(crate) async fn start_share_states(self: &Arc<Self>, start: &ShareStateStart) -> StateErrors {
@@ -82,7 +82,7 @@ impl Broker {
         input: impl FnOnce(&mut Shard, &RequestContext<'_>) -> Step<'static>,
     ) {
         let caller =
-            Caller { api_version: 0, client_id: "", client_host: "", now: moment(self.environment()) };
+            Caller { api_version: 0, client_id: "", client_host: "", now: moment(self.node().environment()) };
         let reply = match self.groups().call(&caller, self.group_partition(group_id), input) {
             Reply::Now(response) => Some(response),
             Reply::Later(receiver) => receiver.await.ok(),

@@ -5,9 +5,10 @@ use klamm_protocol::Reader;
 use klamm_protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 
 use super::transaction_reply::known_error;
-use crate::connections::request::{HandlerResult, RequestContext};
-use crate::coordinators::internal_topics::CONSUMER_OFFSETS;
 use crate::coordinators::transactions::membership::{add_here, retry_deadline};
+use crate::internal_topics::CONSUMER_OFFSETS;
+use crate::requests::RequestContext;
+use crate::response::HandlerResult;
 
 /// From this version on a producer is told that it is fenced.
 const FENCED_SINCE: i16 = 2;
@@ -21,9 +22,11 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             producer_id: request.producer_id,
             producer_epoch: request.producer_epoch,
         };
-        let partition = (CONSUMER_OFFSETS, broker.group_partition(&request.group_id));
+        let partition = (CONSUMER_OFFSETS, broker.coordinators().group_partition(&request.group_id));
         // Producers of transaction version 2 leave this request out.
-        let error = add_here(&broker, &producer, [partition], 0, retry_deadline(&broker)).await;
+        let error =
+            add_here(broker.coordinators(), &producer, [partition], 0, retry_deadline(broker.coordinators()))
+                .await;
         let error_code = known_error(error, version, FENCED_SINCE);
         Ok(AddOffsetsToTxnResponse { error_code, ..AddOffsetsToTxnResponse::default() })
     })

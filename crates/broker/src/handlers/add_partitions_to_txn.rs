@@ -14,10 +14,11 @@ use klamm_protocol::{ErrorCode, Reader};
 use klamm_security::acl::Operation;
 
 use super::transaction_reply::{self, known_error};
-use crate::connections::request::{HandlerResult, RequestContext, RequestError};
-use crate::coordinators::internal_topics::is_internal;
 use crate::coordinators::transactions::membership::{add_here, retry_deadline};
 use crate::coordinators::transactions::{Reply, error_of, markers};
+use crate::internal_topics::is_internal;
+use crate::requests::RequestContext;
+use crate::response::{HandlerResult, RequestError};
 use crate::security::authorization::Resource;
 
 /// From this version on the request is a broker's.
@@ -53,7 +54,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         (transaction.into_static(), answer)
     });
     let answers: Vec<_> = answers.collect();
-    let (broker, deadline) = (context.broker.clone(), retry_deadline(context.broker));
+    let (broker, deadline) = (context.broker.clone(), retry_deadline(context.broker.coordinators()));
     context.respond_after(async move {
         let mut results = Vec::with_capacity(answers.len());
         for (transaction, answer) in answers {
@@ -63,7 +64,14 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
                     let mut error = error_of(markers::wait(reply).await.ok_or(RequestError::Stopping)?);
                     if error == ErrorCode::CONCURRENT_TRANSACTIONS {
                         let (producer, added) = (producer(&transaction), partitions(&transaction));
-                        error = add_here(&broker, &producer, added, client_version(version), deadline).await;
+                        error = add_here(
+                            broker.coordinators(),
+                            &producer,
+                            added,
+                            client_version(version),
+                            deadline,
+                        )
+                        .await;
                     }
                     vec![known_error(error, version, FENCED_SINCE); partitions(&transaction).count()]
                 }
@@ -119,9 +127,10 @@ fn add(context: &RequestContext<'_>, transaction: &AddPartitionsToTxnTransaction
     let id = &transaction.transactional_id;
     let producer = producer(transaction);
     if transaction.verify_only {
-        let at = context.broker.transaction_partition(id);
+        let at = context.broker.coordinators().transaction_partition(id);
         let verified = context
             .broker
+            .coordinators()
             .transactions()
             .read(at, |shard| shard.verify_partitions(&producer, partitions(transaction)));
         let all = |error| vec![error; partitions(transaction).count()];

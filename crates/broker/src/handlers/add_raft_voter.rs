@@ -15,8 +15,9 @@ use klamm_quorum::{VoterChangeError, VoterNode};
 use tokio::time::{Instant, timeout_at};
 
 use crate::broker::Broker;
-use crate::connections::request::{HandlerResult, RequestContext, RequestError};
 use crate::controller::ReplicaRequest;
+use crate::requests::RequestContext;
+use crate::response::{HandlerResult, RequestError};
 
 type Response = AddRaftVoterResponse<'static>;
 
@@ -75,7 +76,8 @@ async fn described(broker: &Broker, addition: &AddVoter, deadline: Instant) -> R
         client_software_version: env!("CARGO_PKG_VERSION").into(),
         ..ApiVersionsRequest::default()
     };
-    let called = broker.controllers().call(&endpoint.host, endpoint.port, &request, left).await;
+    let called =
+        broker.controller_client().controllers().call(&endpoint.host, endpoint.port, &request, left).await;
     let response =
         called.map_err(|error| format!("the new voter was not asked what it supports: {error}"))?;
     let kraft_versions = kraft_versions(&response);

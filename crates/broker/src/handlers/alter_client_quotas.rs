@@ -4,8 +4,8 @@ use klamm_protocol::messages::alter_client_quotas_response::{EntityData, EntryDa
 use klamm_protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
 use klamm_protocol::{ErrorCode, Reader};
 
-use crate::connections::request::{HandlerResult, RequestContext};
-use crate::security::access;
+use crate::requests::{RequestContext, access};
+use crate::response::HandlerResult;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: AlterClientQuotasRequest<'_> = context.decode(&mut body)?;

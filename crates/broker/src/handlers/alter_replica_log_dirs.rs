@@ -12,8 +12,9 @@ use klamm_protocol::messages::alter_replica_log_dirs_response::{
 use klamm_protocol::{ErrorCode, Reader};
 
 use crate::broker::Broker;
-use crate::connections::request::{HandlerResult, RequestContext, RequestError};
 use crate::replicas::replica_move;
+use crate::requests::RequestContext;
+use crate::response::{HandlerResult, RequestError};
 
 /// A replica, and the directory it is to go to.
 type Move = (TopicPartition, String);
@@ -47,19 +48,20 @@ fn start_all(broker: &Arc<Broker>, moves: Vec<Move>) -> Vec<(TopicPartition, Err
 }
 
 fn start(broker: &Arc<Broker>, replica: &TopicPartition, path: &Path) -> Result<(), ErrorCode> {
-    let target = broker.log_dirs().directories().iter().find(|directory| directory.path() == path);
-    if target.is_some_and(|directory| broker.log_dirs().is_cordoned(directory)) {
+    let target = broker.replicas().log_dirs().directories().iter().find(|directory| directory.path() == path);
+    if target.is_some_and(|directory| broker.replicas().log_dirs().is_cordoned(directory)) {
         return Err(ErrorCode::INVALID_REPLICA_ASSIGNMENT);
     }
     let target = target.and_then(|directory| directory.id()).ok_or(ErrorCode::LOG_DIR_NOT_FOUND)?;
-    let found = broker.partition_by_name(&replica.topic, replica.partition);
+    let found = broker.replicas().partition_by_name(&replica.topic, replica.partition);
     let partition = found.map_err(|error_code| match error_code {
         ErrorCode::NOT_LEADER_OR_FOLLOWER => ErrorCode::REPLICA_NOT_AVAILABLE,
         error_code => error_code,
     })?;
-    let started = broker.log_dirs().start_move(replica, target, broker.environment().clock.now_ms());
+    let started =
+        broker.replicas().log_dirs().start_move(replica, target, broker.environment().clock.now_ms());
     match started {
-        Ok(true) => replica_move::start(broker, partition, target),
+        Ok(true) => replica_move::start(broker.replicas(), partition, target),
         Ok(false) => {}
         Err(MoveError::NoReplica(_)) => return Err(ErrorCode::REPLICA_NOT_AVAILABLE),
         Err(MoveError::NoDirectory) => return Err(ErrorCode::LOG_DIR_NOT_FOUND),

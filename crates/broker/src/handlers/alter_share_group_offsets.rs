@@ -9,9 +9,9 @@ use klamm_protocol::messages::{AlterShareGroupOffsetsRequest, AlterShareGroupOff
 use klamm_protocol::{ErrorCode, Reader};
 use klamm_security::acl::Operation;
 
-use crate::connections::request::{HandlerResult, RequestContext};
 use crate::handlers::group_reply;
-use crate::security::access;
+use crate::requests::{RequestContext, access};
+use crate::response::HandlerResult;
 use crate::security::authorization::Resource;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
@@ -27,7 +27,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         };
         let (mut response, start) = *altered;
         if let Some(start) = start {
-            let errors = broker.start_share_states(&start).await;
+            let errors = broker.coordinators().start_share_states(&start).await;
             for topic in &mut response.responses {
                 let topic_id = topic.topic_id;
                 for partition in &mut topic.partitions {

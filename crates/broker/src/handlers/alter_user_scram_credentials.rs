@@ -6,8 +6,8 @@ use klamm_protocol::messages::{AlterUserScramCredentialsRequest, AlterUserScramC
 use klamm_protocol::{ErrorCode, Reader};
 use klamm_security::sasl::scram::{Hash, ScramCredential};
 
-use crate::connections::request::{HandlerResult, RequestContext};
-use crate::security::access;
+use crate::requests::{RequestContext, access};
+use crate::response::HandlerResult;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: AlterUserScramCredentialsRequest<'_> = context.decode(&mut body)?;

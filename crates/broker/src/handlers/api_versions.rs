@@ -12,10 +12,11 @@ use klamm_protocol::messages::api_versions_response::{
 use klamm_protocol::{ApiKey, ErrorCode, Reader};
 
 use crate::broker::Broker;
-use crate::connections::dispatch;
-use crate::connections::peer::Software;
-use crate::connections::request::{HandlerResult, RequestContext};
+use crate::handlers::dispatch;
 use crate::metrics::shortened;
+use crate::requests::RequestContext;
+use crate::response::HandlerResult;
+use crate::security::peer::Software;
 
 /// Before this version clients cannot read a feature whose lowest level is 0.
 const ZERO_MIN_FEATURES_SINCE: i16 = 4;

@@ -5,8 +5,9 @@ use klamm_protocol::messages::{BeginQuorumEpochRequest, BeginQuorumEpochResponse
 use klamm_quorum::message::BeginEpochRequest;
 use klamm_quorum::wire::{check_cluster_id, leader_address};
 
-use crate::connections::request::{HandlerResult, RequestContext, RequestError};
 use crate::controller::ReplicaRequest;
+use crate::requests::RequestContext;
+use crate::response::{HandlerResult, RequestError};
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: BeginQuorumEpochRequest<'_> = context.decode(&mut body)?;

@@ -3,8 +3,9 @@
 use klamm_protocol::Reader;
 use klamm_protocol::messages::BrokerHeartbeatRequest;
 
-use crate::connections::peer::Incarnation;
-use crate::connections::request::{HandlerResult, RequestContext};
+use crate::controller::dead_brokers::Incarnation;
+use crate::requests::RequestContext;
+use crate::response::HandlerResult;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: BrokerHeartbeatRequest = context.decode(&mut body)?;

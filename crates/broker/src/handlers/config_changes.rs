@@ -14,11 +14,10 @@ use klamm_protocol::ErrorCode;
 use klamm_security::acl::Operation as Permitted;
 
 use crate::broker::Broker;
-use crate::connections::peer::ListenerRole;
-use crate::connections::request::RequestContext;
 use crate::handlers::describe_configs::dynamic_values;
 use crate::log_level;
-use crate::security::access;
+use crate::requests::{RequestContext, access};
+use crate::security::peer::ListenerRole;
 
 /// Why a change is refused.
 type Refusal = (ErrorCode, String);
@@ -132,7 +131,7 @@ fn check(broker: &Broker, asked: &Asked<'_>) -> Result<(), String> {
     }
     let (after, _) = layers.with_dynamic(layers.cluster(), &alter::apply(&current, &edits));
     let names: Vec<_> = edits.iter().map(|edit| edit.name.as_str()).collect();
-    let checked = broker.security.transport.check(&after, &names, broker.environment().clock.now_ms());
+    let checked = broker.security().transport().check(&after, &names, broker.environment().clock.now_ms());
     checked.map_err(|error| error.to_string())
 }
 

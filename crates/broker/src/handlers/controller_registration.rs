@@ -3,7 +3,8 @@
 use klamm_protocol::Reader;
 use klamm_protocol::messages::ControllerRegistrationRequest;
 
-use crate::connections::request::{HandlerResult, RequestContext};
+use crate::requests::RequestContext;
+use crate::response::HandlerResult;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: ControllerRegistrationRequest<'_> = context.decode(&mut body)?;

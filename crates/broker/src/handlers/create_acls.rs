@@ -5,12 +5,12 @@ use klamm_protocol::messages::{CreateAclsRequest, CreateAclsResponse};
 use klamm_protocol::{ErrorCode, Reader};
 
 use super::describe_acls::NO_AUTHORIZER;
-use crate::connections::request::{HandlerResult, RequestContext};
-use crate::security::access;
+use crate::requests::{RequestContext, access};
+use crate::response::HandlerResult;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: CreateAclsRequest<'_> = context.decode(&mut body)?;
-    if context.broker.security.authorizer().is_none() {
+    if context.broker.security().authorizer().is_none() {
         return context.respond(&refusal(&request, ErrorCode::SECURITY_DISABLED, NO_AUTHORIZER));
     }
     let request = request.into_static();

@@ -7,7 +7,8 @@ use klamm_protocol::messages::create_partitions_response::{
 use klamm_protocol::{ErrorCode, Reader};
 use klamm_security::acl::Operation;
 
-use crate::connections::request::{HandlerResult, RequestContext};
+use crate::requests::RequestContext;
+use crate::response::HandlerResult;
 use crate::security::authorization::Resource;
 
 /// From this version on a client that has exceeded its quota is refused; before, it only waits.

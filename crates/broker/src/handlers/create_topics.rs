@@ -5,8 +5,8 @@ use klamm_protocol::messages::create_topics_response::{CreatableTopicResult, Cre
 use klamm_protocol::{ApiKey, ErrorCode, Reader};
 use klamm_security::acl::Operation;
 
-use crate::connections::request::{HandlerResult, RequestContext};
-use crate::security::access;
+use crate::requests::{RequestContext, access};
+use crate::response::HandlerResult;
 use crate::security::authorization::Resource;
 
 /// From this version on a client that has exceeded its quota is refused; before, it only waits.
@@ -14,14 +14,15 @@ const STRICT_QUOTA_SINCE: i16 = 6;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let mut request: CreateTopicsRequest<'_> = context.decode(&mut body)?;
-    let may_create = |name: &str| context.broker.may_create(context.peer, ApiKey::CreateTopics, name);
+    let may_create =
+        |name: &str| context.broker.security().may_create(context.peer, ApiKey::CreateTopics, name);
     let refused = request.topics.extract_if(.., |topic| !may_create(&topic.name));
     let refused: Vec<_> = refused.map(|topic| unauthorized(&topic.name)).collect();
     let (broker, peer) = (context.broker.clone(), context.peer.clone());
     let (request, mut mutations) = (request.into_static(), context.mutations(STRICT_QUOTA_SINCE));
     context.decide(move |controller, step| {
         let may_describe =
-            |name: &str| broker.may_see(&peer, Operation::DescribeConfigs, Resource::Topic(name));
+            |name: &str| broker.security().may_see(&peer, Operation::DescribeConfigs, Resource::Topic(name));
         let mut decision =
             controller.create_topics(step, &request, &may_describe, &mut |count| mutations.charge(count));
         decision.response.throttle_time_ms = mutations.wait_ms;

@@ -16,8 +16,9 @@ use klamm_security::acl::Operation;
 use klamm_security::delegation_token::token_hmac;
 
 use crate::broker::Broker;
-use crate::connections::forwarding;
-use crate::connections::request::{HandlerResult, RequestContext};
+use crate::handlers::forwarding;
+use crate::requests::RequestContext;
+use crate::response::HandlerResult;
 use crate::security::authorization::Resource;
 
 /// From this version on responses say who requested a token.
@@ -35,7 +36,7 @@ fn check_login(context: &RequestContext<'_>) -> Result<(), ErrorCode> {
 /// Returns the key that signs tokens, if the client may ask about tokens and the cluster has them.
 fn secret(context: &RequestContext<'_>) -> Result<String, ErrorCode> {
     check_login(context)?;
-    let secret = context.broker.token_secret().ok_or(ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED)?;
+    let secret = context.broker.security().token_secret().ok_or(ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED)?;
     match context.broker.image().metadata_version().supports_delegation_tokens() {
         true => Ok(secret.to_owned()),
         false => Err(ErrorCode::UNSUPPORTED_VERSION),
@@ -61,7 +62,7 @@ preparation!(prepare_expiry, ExpireDelegationTokenRequest, refuse_expiry);
 
 fn token_request(context: &RequestContext<'_>) -> TokenRequest {
     let principal = context.peer.session.client().principal;
-    let config = &context.broker.security.config;
+    let config = context.broker.security().config();
     TokenRequest {
         requester: (principal.kind.to_string(), principal.name.to_string()),
         now_ms: context.now_ms,
@@ -172,7 +173,8 @@ pub(crate) fn describe(context: &RequestContext<'_>, mut body: Reader<'_>) -> Ha
                 .any(|party| party == principal)
         };
         let is_named = owners.as_ref().is_none_or(|owners| owners.iter().any(is_party));
-        let may_see = |operation, resource| context.broker.may_see(context.peer, operation, resource);
+        let may_see =
+            |operation, resource| context.broker.security().may_see(context.peer, operation, resource);
         is_named
             && (is_party(&own)
                 || may_see(Operation::Describe, Resource::Token(&token.token_id))

@@ -11,9 +11,10 @@ use klamm_protocol::{ErrorCode, Reader};
 use klamm_security::acl::Operation;
 
 use crate::broker::Broker;
-use crate::connections::request::{HandlerResult, RequestContext, RequestError};
 use crate::coordinators::groups::Reply;
 use crate::handlers::group_reply;
+use crate::requests::RequestContext;
+use crate::response::{HandlerResult, RequestError};
 use crate::security::authorization::Resource;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
@@ -57,6 +58,6 @@ async fn end_states(broker: &Arc<Broker>, ended: Reply) -> Result<Result<(), Err
         Ok(end) => end,
         Err(error_code) => return Ok(Err(error_code)),
     };
-    let errors = broker.end_share_states(&end).await;
+    let errors = broker.coordinators().end_share_states(&end).await;
     Ok(errors.into_values().next().map_or(Ok(()), Err))
 }

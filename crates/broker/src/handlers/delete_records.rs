@@ -12,8 +12,9 @@ use klamm_protocol::{ErrorCode, Reader};
 use klamm_security::acl::Operation;
 use tokio::time::Instant;
 
-use crate::connections::request::{HandlerResult, RequestContext};
 use crate::replicas::partition::Partition;
+use crate::requests::RequestContext;
+use crate::response::HandlerResult;
 
 /// What a partition is asked for, or why it is not here.
 type Wish = (i32, Result<Arc<Partition>, ErrorCode>, i64);
@@ -36,7 +37,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     context.respond_after(async move {
         let begun = environment.blocking(move || topics.into_iter().map(begin).collect::<Vec<_>>()).await;
         let mut topics = Vec::new();
-        for (name, begun) in begun.map_err(|_| crate::connections::request::RequestError::Stopping)? {
+        for (name, begun) in begun.map_err(|_| crate::response::RequestError::Stopping)? {
             let mut partitions = Vec::with_capacity(begun.len());
             for (partition_index, begun) in begun {
                 partitions.push(finish(partition_index, begun, deadline).await);
@@ -81,7 +82,7 @@ async fn finish(
 /// Moves the log start, and returns to where.
 fn delete(partition: &Partition, offset: i64) -> Result<i64, ErrorCode> {
     partition.check_leader(-1)?;
-    if crate::coordinators::internal_topics::is_internal(partition.topic()) {
+    if crate::internal_topics::is_internal(partition.topic()) {
         return Err(ErrorCode::INVALID_TOPIC_EXCEPTION);
     }
     if !partition.config().cleanup_policy.delete && partition.config().cleanup_policy.compact {

@@ -7,10 +7,10 @@ use klamm_protocol::messages::{DeleteShareGroupOffsetsRequest, DeleteShareGroupO
 use klamm_protocol::{ErrorCode, Reader};
 use klamm_security::acl::Operation;
 
-use crate::connections::request::{HandlerResult, RequestContext};
 use crate::coordinators::share_groups::StateErrors;
 use crate::handlers::group_reply;
-use crate::security::access;
+use crate::requests::{RequestContext, access};
+use crate::response::HandlerResult;
 use crate::security::authorization::Resource;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
@@ -28,7 +28,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         };
         let (mut response, end) = *deleted;
         if let Some(end) = end {
-            let errors = broker.end_share_states(&end).await;
+            let errors = broker.coordinators().end_share_states(&end).await;
             response.responses.extend(ended_topics(&broker.image(), &end, &errors));
         }
         if !response.error_code.is_error() {

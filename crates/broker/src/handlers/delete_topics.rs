@@ -6,8 +6,8 @@ use klamm_protocol::{ErrorCode, Reader, Uuid};
 use klamm_replica::tier::METADATA_TOPIC;
 use klamm_security::acl::Operation;
 
-use crate::connections::request::{HandlerResult, RequestContext};
-use crate::security::access;
+use crate::requests::{RequestContext, access};
+use crate::response::HandlerResult;
 use crate::security::authorization::Resource;
 
 /// From this version on there is an error for brokers that delete no topics (`delete.topic.enable`).
@@ -51,7 +51,7 @@ fn refuse_topic(
     topic_id: Uuid,
 ) -> Option<DeletableTopicResult<'static>> {
     let is_malformed = name.is_some() != topic_id.is_zero();
-    if is_malformed || context.broker.may_see(context.peer, Operation::Delete, Resource::Cluster) {
+    if is_malformed || context.broker.security().may_see(context.peer, Operation::Delete, Resource::Cluster) {
         return None;
     }
     let image = context.broker.image();

@@ -7,7 +7,8 @@ use klamm_protocol::messages::describe_acls_response::{AclDescription, DescribeA
 use klamm_protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};
 use klamm_protocol::{ErrorCode, Reader};
 
-use crate::connections::request::{HandlerResult, RequestContext};
+use crate::requests::RequestContext;
+use crate::response::HandlerResult;
 
 /// What a broker without an authorizer says of ACLs.
 pub(super) const NO_AUTHORIZER: &str = "authorizer.class.name is not set, so there are no ACLs";
@@ -20,7 +21,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         error_message: Some(message.into()),
         ..Default::default()
     };
-    if context.broker.security.authorizer().is_none() {
+    if context.broker.security().authorizer().is_none() {
         return context.respond(&refused(ErrorCode::SECURITY_DISABLED, NO_AUTHORIZER));
     }
     if !filter.is_known() {

@@ -9,7 +9,8 @@ use klamm_protocol::messages::describe_client_quotas_response::{EntityData, Entr
 use klamm_protocol::messages::{DescribeClientQuotasRequest, DescribeClientQuotasResponse};
 use klamm_protocol::{ErrorCode, Reader};
 
-use crate::connections::request::{HandlerResult, RequestContext};
+use crate::requests::RequestContext;
+use crate::response::HandlerResult;
 
 /// How a component means an entity's name.
 const EXACT: i8 = 0;

@@ -8,10 +8,10 @@ use klamm_protocol::messages::describe_cluster_request::DescribeClusterRequest;
 use klamm_protocol::messages::describe_cluster_response::{DescribeClusterBroker, DescribeClusterResponse};
 use klamm_protocol::{ErrorCode, Reader};
 
-use crate::connections::peer::ListenerRole;
-use crate::connections::peer::Peer;
-use crate::connections::request::{HandlerResult, RequestContext};
+use crate::requests::RequestContext;
+use crate::response::HandlerResult;
 use crate::security::authorization::Resource;
+use crate::security::peer::{ListenerRole, Peer};
 
 /// Endpoint types of the request.
 const BROKERS: i8 = 1;
@@ -45,7 +45,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         cluster_id: context.broker.cluster_id().into(),
         controller_id,
         brokers,
-        cluster_authorized_operations: context.broker.operations_if_asked(
+        cluster_authorized_operations: context.broker.security().operations_if_asked(
             context.peer,
             request.include_cluster_authorized_operations,
             Resource::Cluster,

@@ -17,9 +17,9 @@ use klamm_protocol::{ErrorCode, Reader};
 use klamm_security::acl::Operation;
 
 use crate::broker::Broker;
-use crate::connections::request::{HandlerResult, RequestContext};
 use crate::log_level;
-use crate::security::access;
+use crate::requests::{RequestContext, access};
+use crate::response::HandlerResult;
 
 /// What a resource that cannot be described is answered with.
 type Refusal = (ErrorCode, String);

@@ -5,7 +5,8 @@ use klamm_protocol::messages::describe_groups_response::DescribedGroup;
 use klamm_protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
 use klamm_security::acl::Operation;
 
-use crate::connections::request::{HandlerResult, RequestContext};
+use crate::requests::RequestContext;
+use crate::response::HandlerResult;
 use crate::security::authorization::Resource;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
@@ -20,11 +21,12 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
                 ..DescribedGroup::default()
             };
         }
-        let mut group = broker
-            .groups()
-            .read(broker.group_partition(group_id), |shard| shard.describe_group(group_id, version));
+        let mut group =
+            broker.coordinators().groups().read(broker.coordinators().group_partition(group_id), |shard| {
+                shard.describe_group(group_id, version)
+            });
         let is_asked = request.include_authorized_operations && !group.error_code.is_error();
-        group.authorized_operations = broker.operations_if_asked(context.peer, is_asked, resource);
+        group.authorized_operations = broker.security().operations_if_asked(context.peer, is_asked, resource);
         group
     });
     let groups = described.collect();

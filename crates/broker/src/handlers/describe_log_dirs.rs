@@ -9,7 +9,8 @@ use klamm_protocol::messages::describe_log_dirs_response::{
 };
 use klamm_protocol::{ErrorCode, Reader};
 
-use crate::connections::request::{HandlerResult, RequestContext, RequestError};
+use crate::requests::RequestContext;
+use crate::response::{HandlerResult, RequestError};
 
 /// The partitions asked for; none stands for all.
 type Wanted = Option<BTreeSet<(String, i32)>>;
@@ -22,7 +23,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             .flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic.to_string(), *index)));
         partitions.collect()
     });
-    let dirs = context.broker.log_dirs().clone();
+    let dirs = context.broker.replicas().log_dirs().clone();
     let described = context.broker.environment().clone();
     context.respond_later(async move {
         let directories =

@@ -9,8 +9,8 @@ use klamm_protocol::messages::describe_producers_response::{
 use klamm_protocol::{ErrorCode, Reader};
 use klamm_security::acl::Operation;
 
-use crate::connections::request::{HandlerResult, RequestContext};
-use crate::security::access;
+use crate::requests::{RequestContext, access};
+use crate::response::HandlerResult;
 use crate::security::authorization::Resource;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
@@ -18,7 +18,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let topics = request.topics.iter().map(|topic| {
         let may_read = context.check(Operation::Read, Resource::Topic(&topic.name));
         let partitions = topic.partition_indexes.iter().map(|&index| {
-            match may_read.and_then(|()| context.broker.partition_by_name(&topic.name, index)) {
+            match may_read.and_then(|()| context.broker.replicas().partition_by_name(&topic.name, index)) {
                 Ok(partition) => PartitionResponse {
                     partition_index: index,
                     active_producers: partition.log().producers().iter().map(describe).collect(),

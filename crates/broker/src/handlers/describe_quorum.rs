@@ -8,7 +8,8 @@ use klamm_protocol::messages::describe_quorum_response::{
 use klamm_protocol::{ErrorCode, Reader, Uuid};
 use klamm_quorum::{QuorumDescription, ReplicaDescription};
 
-use crate::connections::request::{HandlerResult, RequestContext, RequestError};
+use crate::requests::RequestContext;
+use crate::response::{HandlerResult, RequestError};
 
 const METADATA_TOPIC: &str = "__cluster_metadata";
 /// From this version on answers tell directories and endpoints.

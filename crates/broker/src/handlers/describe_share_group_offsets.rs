@@ -21,9 +21,9 @@ use klamm_protocol::{ErrorCode, Reader, Uuid};
 use klamm_security::acl::Operation;
 
 use crate::broker::Broker;
-use crate::connections::request::{HandlerResult, RequestContext};
 use crate::coordinators::share_state::ShareStateRequest;
-use crate::security::access;
+use crate::requests::{RequestContext, access};
+use crate::response::HandlerResult;
 use crate::security::authorization::Resource;
 
 /// Stands for an offset or a lag that nobody can tell.
@@ -71,9 +71,9 @@ fn asked_of(
         });
         return Ok(asked.collect());
     }
-    let index = broker.group_partition(&group.group_id);
+    let index = broker.coordinators().group_partition(&group.group_id);
     let consumed: Partitions =
-        broker.groups().read(index, |shard| shard.share_group_partitions(&group.group_id))?;
+        broker.coordinators().groups().read(index, |shard| shard.share_group_partitions(&group.group_id))?;
     let existing = consumed.into_iter().filter_map(|(topic_id, partitions)| {
         let topic =
             image.topics.by_id(topic_id).filter(|topic| context.may_list(Resource::Topic(&topic.name)))?;
@@ -124,7 +124,7 @@ async fn describe_partition(
     topic: &str,
     described: &mut DescribeShareGroupOffsetsResponsePartition<'static>,
 ) {
-    let summary = broker.ask_share_coordinator(key, ShareStateRequest::ReadSummary).await;
+    let summary = broker.coordinators().ask_share_coordinator(key, ShareStateRequest::ReadSummary).await;
     let Ok(ShareStateReply::Summary { leader_epoch, start_offset, delivery_complete_count, .. }) = summary
     else {
         return;
@@ -133,7 +133,7 @@ async fn describe_partition(
     if start_offset < 0 || delivery_complete_count < 0 {
         return;
     }
-    match broker.end_offset(key.topic_id, topic, key.partition).await {
+    match end_offset(broker, key.topic_id, topic, key.partition).await {
         Ok(end_offset) => described.lag = end_offset - start_offset - i64::from(delivery_complete_count),
         Err(error_code) => {
             described.error_code = error_code;
@@ -142,34 +142,28 @@ async fn describe_partition(
     }
 }
 
-impl Broker {
-    /// The end of what is committed of a partition, which its leader knows.
-    async fn end_offset(&self, topic_id: Uuid, topic: &str, index: i32) -> Result<i64, ErrorCode> {
-        if let Ok(partition) = self.partition_by_id(topic_id, index)
-            && partition.leadership().is_here
-        {
-            return Ok(partition.high_watermark());
-        }
-        let endpoint = {
-            let image = self.image();
-            let state = image.topics.by_id(topic_id).and_then(|topic| topic.partition(index));
-            let leader = state.and_then(|state| image.cluster.broker(state.leader));
-            leader.and_then(|leader| leader.endpoint(self.fetchers().listener())).cloned()
-        };
-        let endpoint = endpoint.ok_or(ErrorCode::LEADER_NOT_AVAILABLE)?;
-        let partition = ListOffsetsPartition {
-            partition_index: index,
-            timestamp: LATEST,
-            ..ListOffsetsPartition::default()
-        };
-        let topic = ListOffsetsTopic { name: topic.into(), partitions: vec![partition] };
-        let request =
-            ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..ListOffsetsRequest::default() };
-        let patience = Duration::from_millis(self.config().request_timeout_ms.max(1) as u64);
-        let response = self.peers().call(&endpoint.host, endpoint.port, &request, patience).await;
-        let response = response.map_err(|_| ErrorCode::LEADER_NOT_AVAILABLE)?;
-        let mut answers = response.topics.iter().flat_map(|topic| &topic.partitions);
-        let answer = answers.next().ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)?;
-        answer.error_code.check().map(|()| answer.offset)
+/// The end of what is committed of a partition, which its leader knows.
+async fn end_offset(broker: &Broker, topic_id: Uuid, topic: &str, index: i32) -> Result<i64, ErrorCode> {
+    if let Ok(partition) = broker.replicas().partition_by_id(topic_id, index)
+        && partition.leadership().is_here
+    {
+        return Ok(partition.high_watermark());
     }
+    let endpoint = {
+        let image = broker.image();
+        let state = image.topics.by_id(topic_id).and_then(|topic| topic.partition(index));
+        let leader = state.and_then(|state| image.cluster.broker(state.leader));
+        leader.and_then(|leader| leader.endpoint(broker.inter_broker_listener())).cloned()
+    };
+    let endpoint = endpoint.ok_or(ErrorCode::LEADER_NOT_AVAILABLE)?;
+    let partition =
+        ListOffsetsPartition { partition_index: index, timestamp: LATEST, ..ListOffsetsPartition::default() };
+    let topic = ListOffsetsTopic { name: topic.into(), partitions: vec![partition] };
+    let request = ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..ListOffsetsRequest::default() };
+    let patience = Duration::from_millis(broker.config().request_timeout_ms.max(1) as u64);
+    let response = broker.replicas().peers().call(&endpoint.host, endpoint.port, &request, patience).await;
+    let response = response.map_err(|_| ErrorCode::LEADER_NOT_AVAILABLE)?;
+    let mut answers = response.topics.iter().flat_map(|topic| &topic.partitions);
+    let answer = answers.next().ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)?;
+    answer.error_code.check().map(|()| answer.offset)
 }

@@ -16,8 +16,9 @@ use klamm_protocol::messages::describe_topic_partitions_response::{
 use klamm_protocol::{ErrorCode, Reader};
 use klamm_security::acl::Operation;
 
-use crate::connections::request::{HandlerResult, RequestContext};
-use crate::coordinators::internal_topics;
+use crate::internal_topics;
+use crate::requests::RequestContext;
+use crate::response::HandlerResult;
 use crate::security::authorization::Resource;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
@@ -66,7 +67,7 @@ fn refused<'r>(request: &'r DescribeTopicPartitionsRequest<'_>) -> DescribeTopic
 }
 
 fn may_see(context: &RequestContext<'_>, name: &str) -> bool {
-    context.broker.may_see(context.peer, Operation::Describe, Resource::Topic(name))
+    context.broker.security().may_see(context.peer, Operation::Describe, Resource::Topic(name))
 }
 
 struct Page<'p> {
@@ -109,6 +110,7 @@ impl<'p> Page<'p> {
             topic_authorized_operations: self
                 .context
                 .broker
+                .security()
                 .allowed_operations(self.context.peer, Resource::Topic(name)),
             ..Default::default()
         });

@@ -8,16 +8,17 @@ use klamm_protocol::messages::describe_transactions_response::{
 };
 use klamm_security::acl::Operation;
 
-use crate::connections::request::{HandlerResult, RequestContext};
+use crate::requests::RequestContext;
+use crate::response::HandlerResult;
 use crate::security::authorization::Resource;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: DescribeTransactionsRequest<'_> = context.decode(&mut body)?;
     let broker = context.broker;
     let states = request.transactional_ids.iter().map(|id| {
-        let partition = broker.transaction_partition(id);
+        let partition = broker.coordinators().transaction_partition(id);
         let right = context.check(Operation::Describe, Resource::TransactionalId(id));
-        let read = || broker.transactions().read(partition, |shard| shard.describe(id));
+        let read = || broker.coordinators().transactions().read(partition, |shard| shard.describe(id));
         let state = match right.and_then(|()| read()) {
             Ok(description) => described(context, description),
             Err(error_code) => TransactionState { error_code, ..TransactionState::default() },

@@ -8,7 +8,8 @@ use klamm_protocol::messages::describe_user_scram_credentials_response::{
 use klamm_protocol::messages::{DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse};
 use klamm_protocol::{ErrorCode, Reader};
 
-use crate::connections::request::{HandlerResult, RequestContext};
+use crate::requests::RequestContext;
+use crate::response::HandlerResult;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: DescribeUserScramCredentialsRequest<'_> = context.decode(&mut body)?;

@@ -7,8 +7,8 @@ use klamm_protocol::messages::elect_leaders_response::{
 };
 use klamm_protocol::{ErrorCode, Reader};
 
-use crate::connections::request::{HandlerResult, RequestContext};
-use crate::security::access;
+use crate::requests::{RequestContext, access};
+use crate::response::HandlerResult;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: ElectLeadersRequest<'_> = context.decode(&mut body)?;

@@ -6,8 +6,9 @@ use klamm_protocol::messages::{EndQuorumEpochRequest, EndQuorumEpochResponse};
 use klamm_quorum::message::EndEpochRequest;
 use klamm_quorum::wire::check_cluster_id;
 
-use crate::connections::request::{HandlerResult, RequestContext, RequestError};
 use crate::controller::ReplicaRequest;
+use crate::requests::RequestContext;
+use crate::response::{HandlerResult, RequestError};
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: EndQuorumEpochRequest<'_> = context.decode(&mut body)?;

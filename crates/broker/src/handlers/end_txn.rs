@@ -6,9 +6,10 @@ use klamm_protocol::messages::{EndTxnRequest, EndTxnResponse};
 use klamm_protocol::{ErrorCode, Reader};
 
 use super::transaction_reply::known_error;
-use crate::connections::request::{HandlerResult, RequestContext, RequestError};
 use crate::coordinators::driver::moment;
 use crate::coordinators::transactions::{error_of, markers};
+use crate::requests::RequestContext;
+use crate::response::{HandlerResult, RequestError};
 
 /// From this version on the producer's epoch rises.
 const EPOCH_BUMP_SINCE: i16 = 5;
@@ -20,12 +21,18 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let (request, broker, version) = (request.into_static(), context.broker.clone(), context.version);
     context.respond_after(async move {
         let raises_epoch = version >= EPOCH_BUMP_SINCE;
-        let partition = broker.transaction_partition(&request.transactional_id);
-        let wants_id =
-            || broker.transactions().read(partition, |it| it.wants_producer_id(&request.transactional_id));
+        let partition = broker.coordinators().transaction_partition(&request.transactional_id);
+        let wants_id = || {
+            broker
+                .coordinators()
+                .transactions()
+                .read(partition, |it| it.wants_producer_id(&request.transactional_id))
+        };
         // A producer that is not known is refused, and needs none.
         let unused = match raises_epoch && wants_id() {
-            true => broker.producer_ids().take_or_allocate(&broker).await.ok(),
+            true => {
+                broker.coordinators().producer_ids().take_or_allocate(broker.controller_client()).await.ok()
+            }
             false => None,
         };
         let producer = TransactionalProducer {
@@ -35,7 +42,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         };
         let client_version = if raises_epoch { 2 } else { 0 };
         let now = moment(broker.environment());
-        let reply = broker.transactions().call(now, partition, |shard, context| {
+        let reply = broker.coordinators().transactions().call(now, partition, |shard, context| {
             shard.end_transaction(context, &producer, request.committed, client_version, unused)
         });
         Ok(answer(markers::wait(reply).await.ok_or(RequestError::Stopping)?, version))

@@ -11,10 +11,11 @@ use klamm_protocol::messages::{DefaultPrincipalData, EnvelopeRequest, EnvelopeRe
 use klamm_protocol::{Decode, ErrorCode, Reader, frame};
 use klamm_security::Principal;
 
-use crate::connections::forwarding;
-use crate::connections::peer::Peer;
-use crate::connections::request::{HandlerResult, RequestContext, RequestError};
+use crate::handlers::forwarding;
+use crate::requests::RequestContext;
+use crate::response::{HandlerResult, RequestError};
 use crate::security::authentication::Session;
+use crate::security::peer::Peer;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let envelope: EnvelopeRequest<'_> = context.decode(&mut body)?;

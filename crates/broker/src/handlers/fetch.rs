@@ -26,16 +26,15 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
 use crate::broker::Broker;
-use crate::connections::peer::Peer;
-use crate::connections::request::{
-    HandlerResult, Outcome, RequestContext, RequestError, Responder, Response,
-};
 use crate::handlers::leader_endpoints::leader_endpoints;
 use crate::limits::TIER_READS_PER_FETCH_MAX;
 use crate::replicas::partition::{FetchedPartition, Isolation, Partition, Reader, Waiting};
 use crate::replicas::replication::{LargeFetch, Nearby};
+use crate::requests::RequestContext;
+use crate::response::{HandlerResult, Outcome, RequestError, Responder, Response};
 use crate::security::authorization::Resource;
 use crate::security::client_quotas::{Account, Quota};
+use crate::security::peer::Peer;
 use crate::tier::RemoteWish;
 
 /// From this version on followers say of which incarnation they are.
@@ -57,9 +56,9 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: BytesReader<'_>) ->
     let is_follower = matches!(reader, Reader::Follower { .. });
     let account = if is_follower { None } else { context.account(Quota::Fetch) };
     let mut limits = Limits::new(context.broker, &request, account.as_ref());
-    let nearby = Nearby::of(context.broker, reader, &request.rack_id);
+    let nearby = Nearby::of(context.broker.replicas(), reader, &request.rack_id);
     if is_follower {
-        context.broker.parking.unpark(context.broker, request.session_id);
+        context.broker.replicas().parking().unpark(context.broker.replicas(), request.session_id);
     }
     let plan = match plan(context, request) {
         Ok(plan) => plan,
@@ -67,7 +66,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: BytesReader<'_>) ->
     };
     let large = match reader {
         Reader::Follower { replica_id, .. } => {
-            context.broker.parking.begin(context.broker, &plan, replica_id)
+            context.broker.replicas().parking().begin(context.broker.replicas(), &plan, replica_id)
         }
         Reader::Consumer { .. } => None,
     };
@@ -175,12 +174,16 @@ fn plan(context: &RequestContext<'_>, request: FetchRequest<'_>) -> Result<Fetch
     };
     // Only a request that begins a session needs a number from the system.
     let new_id = if request.session_epoch == 0 { context.broker.random_u32() } else { 0 };
-    context.broker.fetch_sessions().begin(request, new_id, context.broker.environment().clock.monotonic_ms())
+    context.broker.replicas().fetch_sessions().begin(
+        request,
+        new_id,
+        context.broker.environment().clock.monotonic_ms(),
+    )
 }
 
 /// The topics of a plan that the client may not read. Followers need the rights of a broker.
 fn refused_topics(context: &RequestContext<'_>, plan: &FetchPlan, reader: Reader) -> HashSet<TopicKey> {
-    if context.broker.security.authorizer().is_none() {
+    if context.broker.security().authorizer().is_none() {
         return HashSet::new();
     }
     let topics: HashSet<&TopicKey> = plan.partitions.iter().map(|(key, _)| &key.topic).collect();
@@ -302,7 +305,7 @@ impl Fetch {
     fn remote_wish<'a>(&'a self, wanted: &Wanted, room: Option<usize>, pass: Pass<'a>) -> RemoteWish<'a> {
         let wanted = Wanted { max_bytes: wanted.max_bytes.min(self.limits.max_bytes as i32), ..*wanted };
         let woken = if let Pass::Again(woken) = pass { Some(woken) } else { None };
-        RemoteWish { wanted, reader: self.reader, room, broker: &self.broker, woken }
+        RemoteWish { wanted, reader: self.reader, room, tier: self.broker.tier(), woken }
     }
 
     fn read_one(
@@ -324,13 +327,15 @@ impl Fetch {
             Reader::Follower { replica_id, broker_epoch } if matches!(pass, Pass::First) => {
                 let who = (replica_id, broker_epoch);
                 if let Some(proposal) = partition.count_follower(who, wanted, &mut fetched) {
-                    self.broker.isr_changes().propose(partition.clone(), proposal);
+                    self.broker.replicas().isr_changes().propose(partition.clone(), proposal);
                 }
                 fetched
             }
             Reader::Consumer { .. } if !fetched.is_urgent() => {
                 let nearby = self.nearby.as_ref();
-                match nearby.and_then(|nearby| nearby.replica(&self.broker, partition, wanted.fetch_offset)) {
+                match nearby
+                    .and_then(|nearby| nearby.replica(self.broker.replicas(), partition, wanted.fetch_offset))
+                {
                     Some(replica_id) => fetched.preferring(replica_id),
                     None => fetched,
                 }
@@ -343,7 +348,7 @@ impl Fetch {
     fn is_throttled(&self, partition: &Partition) -> bool {
         let is_follower = matches!(self.reader, Reader::Follower { .. });
         is_follower
-            && self.broker.throttles().leader.is_set()
+            && self.broker.replicas().throttles().leader.is_set()
             && partition.is_throttled_leader(self.broker.node_id())
     }
 
@@ -352,7 +357,13 @@ impl Fetch {
     fn is_held_up(&self, partition: &Partition) -> bool {
         let Reader::Follower { replica_id, .. } = self.reader else { return false };
         self.is_throttled(partition)
-            && self.broker.throttles().leader.due_ms(self.broker.environment().clock.monotonic_ms()).is_some()
+            && self
+                .broker
+                .replicas()
+                .throttles()
+                .leader
+                .due_ms(self.broker.environment().clock.monotonic_ms())
+                .is_some()
             && partition.as_leader(|leader| !leader.isr().contains(&replica_id)).unwrap_or(false)
     }
 
@@ -361,8 +372,8 @@ impl Fetch {
             return Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED);
         }
         match &key.topic {
-            TopicKey::Id(id) => self.broker.partition_by_id(*id, key.partition),
-            TopicKey::Name(name) => self.broker.partition_by_name(name, key.partition),
+            TopicKey::Id(id) => self.broker.replicas().partition_by_id(*id, key.partition),
+            TopicKey::Name(name) => self.broker.replicas().partition_by_name(name, key.partition),
         }
     }
 
@@ -391,7 +402,7 @@ impl Fetch {
             || fetched.is_cut
             || fetched.bytes >= self.limits.min_bytes
             || match &self.large {
-                Some(large) => large.is_outdated(&self.broker.parking),
+                Some(large) => large.is_outdated(self.broker.replicas().parking()),
                 None => self.plan.partitions.is_empty(),
             }
     }
@@ -399,7 +410,7 @@ impl Fetch {
     /// Waits for enough bytes, for an error, or for the request's time to pass.
     async fn wait(self) -> Result<Response, RequestError> {
         let woken = self.large.as_ref().map(LargeFetch::woken).unwrap_or_default();
-        let remote_wait_ms = self.broker.tier.as_ref().map_or(0, |tier| tier.config().fetch_wait_ms_max);
+        let remote_wait_ms = self.broker.tier().map_or(0, |tier| tier.config().fetch_wait_ms_max);
         let remote_deadline =
             self.limits.deadline.max(Instant::now() + Duration::from_millis(remote_wait_ms as u64));
         loop {
@@ -430,13 +441,14 @@ impl Fetch {
     fn answer(&self, fetched: Fetched) -> Result<Response, RequestError> {
         let bytes = fetched.bytes;
         let notes: Vec<PartitionAnswer> = fetched.partitions.iter().map(FetchedPartition::note).collect();
-        let is_sent = self.broker.fetch_sessions().finish(&self.plan, &notes);
+        let is_sent = self.broker.replicas().fetch_sessions().finish(&self.plan, &notes);
         if let Some(large) = &self.large {
-            large.park_idle(&self.broker, &self.plan, &notes);
+            large.park_idle(self.broker.replicas(), &self.plan, &notes);
         }
         let throttled = fetched.partitions.iter().filter(|partition| partition.is_throttled);
         let throttled_bytes = throttled.map(FetchedPartition::record_bytes).sum();
         self.broker
+            .replicas()
             .throttles()
             .leader
             .record(throttled_bytes, self.broker.environment().clock.monotonic_ms());

@@ -17,10 +17,9 @@ use klamm_quorum::wire::{SnapshotPiece, SnapshotRequest, check_cluster_id};
 
 use super::fetch::warm;
 use crate::broker::Broker;
-use crate::connections::request::{
-    HandlerResult, Outcome, RequestContext, RequestError, Responder, Response,
-};
 use crate::controller::{MetadataLog, ReplicaRequest, SnapshotFile, Told};
+use crate::requests::RequestContext;
+use crate::response::{HandlerResult, Outcome, RequestError, Responder, Response};
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: FetchSnapshotRequest<'_> = context.decode(&mut body)?;

@@ -13,11 +13,11 @@ use klamm_protocol::{ApiKey, ErrorCode, Reader};
 use klamm_security::acl::Operation;
 
 use crate::broker::Broker;
-use crate::connections::peer::Peer;
-use crate::connections::request::{HandlerResult, Outcome, RequestContext};
-use crate::coordinators::internal_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
-use crate::security::access;
+use crate::internal_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
+use crate::requests::{RequestContext, access};
+use crate::response::{HandlerResult, Outcome};
 use crate::security::authorization::Resource;
+use crate::security::peer::Peer;
 
 /// From this version on a request names many keys.
 const KEYS_SINCE: i16 = 4;
@@ -36,7 +36,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let topic = topic_of(request.key_type).filter(|_| may_find_any(context, &request));
     let missing = topic.filter(|name| context.broker.image().topics.by_name(name).is_none());
     let names_any = move |image: &MetadataImage, leaders: &BTreeSet<i32>| is_led_by(image, topic, leaders);
-    let is_settled = !context.broker.names_lost_leader(names_any);
+    let is_settled = !context.broker.replicas().names_lost_leader(names_any);
     if missing.is_none() && is_settled {
         return context.respond(&answer(context.broker, context.peer, context.version, &request, None));
     }
@@ -44,12 +44,12 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let request = request.into_static();
     let Some(missing) = missing else {
         return Ok(Outcome::Later(Box::pin(async move {
-            broker.wait_for_successors(names_any).await;
+            broker.replicas().wait_for_successors(names_any).await;
             responder.encode(&answer(&broker, &peer, responder.version, &request, None))
         })));
     };
     Ok(Outcome::BlocksConnection(Box::pin(async move {
-        let failures = broker.create_topics_automatically(vec![missing.to_owned()]).await;
+        let failures = broker.coordinators().create_topics_automatically(vec![missing.to_owned()]).await;
         let reason = failures.first().map(|(name, reason)| format!("{name} was not created: {reason}"));
         responder.encode(&answer(&broker, &peer, responder.version, &request, reason))
     })))
@@ -67,7 +67,7 @@ fn right(key_type: i8, key: &str) -> (Operation, Resource<'_>) {
 fn may_find_any(context: &RequestContext<'_>, request: &FindCoordinatorRequest<'_>) -> bool {
     let only = Some(&request.key).filter(|_| context.version < KEYS_SINCE);
     let mut rights = request.coordinator_keys.iter().chain(only).map(|key| right(request.key_type, key));
-    rights.any(|(operation, resource)| context.broker.may_see(context.peer, operation, resource))
+    rights.any(|(operation, resource)| context.broker.security().may_see(context.peer, operation, resource))
 }
 
 /// Where coordinators of this kind keep what they know.
@@ -120,20 +120,27 @@ fn answer(
 fn coordinator(broker: &Broker, peer: &Peer, version: i16, key_type: i8, key: &str) -> Coordinator<'static> {
     let (operation, resource) = right(key_type, key);
     let found = match key_type {
-        GROUP | TRANSACTION | SHARE if !broker.may(peer, ApiKey::FindCoordinator, operation, resource) => {
+        GROUP | TRANSACTION | SHARE
+            if !broker.security().may(peer, ApiKey::FindCoordinator, operation, resource) =>
+        {
             let is_worded = version < KEYS_SINCE || key_type == SHARE;
             Err((resource.refusal(), if is_worded { access::reason(resource.refusal()) } else { "" }))
         }
-        GROUP => leader(broker, peer, CONSUMER_OFFSETS, broker.group_partition(key)),
+        GROUP => leader(broker, peer, CONSUMER_OFFSETS, broker.coordinators().group_partition(key)),
         SHARE if version >= SHARE_SINCE => match ShareStateKey::from_coordinator_key(key) {
             Some(key) => {
-                let partition = broker.share_states().partition_for(&key.coordinator_key(), &broker.image());
+                let partition = broker
+                    .coordinators()
+                    .share_states()
+                    .partition_for(&key.coordinator_key(), &broker.image());
                 leader(broker, peer, SHARE_GROUP_STATE, partition)
             }
             None => Err((ErrorCode::INVALID_REQUEST, "the key is not groupId:topicId:partition")),
         },
         SHARE => Err((ErrorCode::INVALID_REQUEST, "share partitions are looked for since version 6")),
-        TRANSACTION => leader(broker, peer, TRANSACTION_STATE, broker.transaction_partition(key)),
+        TRANSACTION => {
+            leader(broker, peer, TRANSACTION_STATE, broker.coordinators().transaction_partition(key))
+        }
         _ => {
             Err((ErrorCode::INVALID_REQUEST, "the key type is none of 0 (group), 1 (transaction), 2 (share)"))
         }

@@ -4,7 +4,8 @@ use klamm_protocol::messages::{GetTelemetrySubscriptionsRequest, GetTelemetrySub
 use klamm_protocol::{Reader, Uuid};
 use klamm_records::Compression;
 
-use crate::connections::request::{HandlerResult, RequestContext};
+use crate::requests::RequestContext;
+use crate::response::HandlerResult;
 
 /// In Kafka's order of preference.
 const CODECS: [Compression; 4] =
@@ -14,7 +15,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let request: GetTelemetrySubscriptionsRequest = context.decode(&mut body)?;
     let known = Some(request.client_instance_id).filter(|id| !id.is_zero());
     let client_instance_id = known.unwrap_or_else(|| Uuid::from_u128(context.broker.random_u128()));
-    let subscription = context.broker.metrics().clients.subscription(context, client_instance_id);
+    let subscription = context.broker.metrics().clients().subscription(&context.pusher(), client_instance_id);
     context.respond(&GetTelemetrySubscriptionsResponse {
         client_instance_id,
         subscription_id: subscription.id(),

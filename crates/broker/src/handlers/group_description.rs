@@ -17,13 +17,16 @@ macro_rules! describe_groups {
             if let Err(error_code) = $context.check(klamm_security::acl::Operation::Describe, resource) {
                 return refused(error_code, None);
             }
-            let mut group =
-                broker.groups().read(broker.group_partition(group_id), |it| it.$describe(group_id));
+            let mut group = broker
+                .coordinators()
+                .groups()
+                .read(broker.coordinators().group_partition(group_id), |it| it.$describe(group_id));
             if let Err(error_code) = $context.check_visible($topics(&group)) {
                 return refused(error_code, Some("the group uses topics that the client may not describe"));
             }
             let is_asked = $request.include_authorized_operations && !group.error_code.is_error();
-            group.authorized_operations = broker.operations_if_asked($context.peer, is_asked, resource);
+            group.authorized_operations =
+                broker.security().operations_if_asked($context.peer, is_asked, resource);
             group
         };
         $request.group_ids.iter().map(|group_id| describe(group_id)).collect()

@@ -3,11 +3,10 @@
 use klamm_coordinator::{RequestContext as ShardContext, Response as GroupResponse, Shard, Step};
 
 use crate::broker::Broker;
-use crate::connections::request::{
-    HandlerResult, Outcome, RequestContext, RequestError, Responder, Response,
-};
 use crate::coordinators::driver::moment;
 use crate::coordinators::groups::{Caller, Reply};
+use crate::requests::RequestContext;
+use crate::response::{HandlerResult, Outcome, RequestError, Responder, Response};
 
 /// Hands a request to the shard of its group.
 pub(crate) fn call<'a>(
@@ -22,7 +21,11 @@ pub(crate) fn call<'a>(
         client_host: &client_host,
         now: moment(context.broker.environment()),
     };
-    context.broker.groups().call(&caller, context.broker.group_partition(group_id), input)
+    context.broker.coordinators().groups().call(
+        &caller,
+        context.broker.coordinators().group_partition(group_id),
+        input,
+    )
 }
 
 /// A client whose request is carried out in several calls.
@@ -54,7 +57,7 @@ impl OwnedCaller {
             client_host: &self.client_host,
             now: moment(broker.environment()),
         };
-        broker.groups().call(&caller, broker.group_partition(group_id), input)
+        broker.coordinators().groups().call(&caller, broker.coordinators().group_partition(group_id), input)
     }
 }
 

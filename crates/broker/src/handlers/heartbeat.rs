@@ -3,8 +3,9 @@
 use klamm_protocol::Reader;
 use klamm_protocol::messages::HeartbeatRequest;
 
-use crate::connections::request::{HandlerResult, RequestContext};
 use crate::handlers::group_reply;
+use crate::requests::RequestContext;
+use crate::response::HandlerResult;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: HeartbeatRequest<'_> = context.decode(&mut body)?;

@@ -8,10 +8,10 @@ use klamm_protocol::messages::incremental_alter_configs_response::{
 use klamm_protocol::{ErrorCode, Reader};
 use klamm_security::acl::Operation;
 
-use crate::connections::forwarding;
-use crate::connections::request::{HandlerResult, RequestContext};
 use crate::handlers::config_changes::{self, Answer, Asked, Order, Wanted};
-use crate::security::access;
+use crate::handlers::forwarding;
+use crate::requests::{RequestContext, access};
+use crate::response::HandlerResult;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let mut request: IncrementalAlterConfigsRequest<'_> = context.decode(&mut body)?;

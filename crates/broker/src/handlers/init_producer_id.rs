@@ -9,9 +9,10 @@ use klamm_protocol::{ErrorCode, Reader};
 
 use super::transaction_reply::known_error;
 use crate::broker::Broker;
-use crate::connections::request::{HandlerResult, RequestContext, RequestError};
 use crate::coordinators::driver::moment;
 use crate::coordinators::transactions::markers;
+use crate::requests::RequestContext;
+use crate::response::{HandlerResult, RequestError};
 
 /// From this version on a producer is told that it is fenced.
 const FENCED_SINCE: i16 = 4;
@@ -26,11 +27,11 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         let request = request.into_static();
         return context.respond_after(async move { transactional(&broker, &request, version).await });
     }
-    if let Some(producer_id) = broker.producer_ids().take() {
+    if let Some(producer_id) = broker.coordinators().producer_ids().take() {
         return context.respond(&granted(producer_id, 0));
     }
     context.respond_later(async move {
-        Ok(match broker.producer_ids().take_or_allocate(&broker).await {
+        Ok(match broker.coordinators().producer_ids().take_or_allocate(broker.controller_client()).await {
             Ok(producer_id) => granted(producer_id, 0),
             Err(error_code) => refusal(error_code),
         })
@@ -43,10 +44,11 @@ async fn transactional(
     version: i16,
 ) -> Result<InitProducerIdResponse, RequestError> {
     let transactional_id = request.transactional_id.as_deref().unwrap_or_default();
-    let partition = broker.transaction_partition(transactional_id);
-    let transactions = broker.transactions();
+    let partition = broker.coordinators().transaction_partition(transactional_id);
+    let transactions = broker.coordinators().transactions();
     let unused_producer_id = match transactions.read(partition, |it| it.wants_producer_id(transactional_id)) {
-        true => match broker.producer_ids().take_or_allocate(broker).await {
+        true => match broker.coordinators().producer_ids().take_or_allocate(broker.controller_client()).await
+        {
             Ok(producer_id) => Some(producer_id),
             Err(error_code) => return Ok(refusal(error_code)),
         },

@@ -6,7 +6,8 @@ use klamm_protocol::messages::ListConfigResourcesRequest;
 use klamm_protocol::messages::list_config_resources_response::{ConfigResource, ListConfigResourcesResponse};
 use klamm_protocol::{ErrorCode, Reader};
 
-use crate::connections::request::{HandlerResult, RequestContext};
+use crate::requests::RequestContext;
+use crate::response::HandlerResult;
 
 /// What v0, and a request that names no type, are about.
 const ALL: [ConfigResourceType; 5] = [

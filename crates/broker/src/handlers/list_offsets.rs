@@ -18,8 +18,9 @@ use klamm_protocol::messages::list_offsets_response::{
 use klamm_protocol::{ErrorCode, Reader};
 use klamm_security::acl::Operation;
 
-use crate::connections::request::{HandlerResult, RequestContext};
 use crate::replicas::partition::{Isolation, Partition};
+use crate::requests::RequestContext;
+use crate::response::HandlerResult;
 use crate::tier::{Tier, TierError};
 
 /// From this version on answers tell the leader epoch.
@@ -90,7 +91,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
                     // A follower's other partitions would wait behind its question.
                     EARLIEST => {
                         asker.view.is_some()
-                            && context.broker.tier.is_some()
+                            && context.broker.tier().is_some()
                             && partition.log().is_remote(found.offset)
                     }
                     0.. | MAX_TIMESTAMP | LATEST_TIERED | EARLIEST_PENDING_UPLOAD => true,
@@ -111,7 +112,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     }
     let (broker, timeout_ms) = (context.broker.clone(), request.timeout_ms);
     context.respond_later(async move {
-        let found = join_all(searches.iter().map(|search| search.run(Tier::of(&broker), timeout_ms))).await;
+        let found =
+            join_all(searches.iter().map(|search| search.run(broker.tier().cloned(), timeout_ms))).await;
         for (TierSearch { place: (topic, at), partition, .. }, found) in searches.iter().zip(found) {
             response.topics[*topic].partitions[*at] = answer(partition.index(), found, asker.version);
         }

@@ -4,7 +4,8 @@ use klamm_controller::Decision;
 use klamm_protocol::messages::{ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse};
 use klamm_protocol::{ErrorCode, Reader};
 
-use crate::connections::request::{HandlerResult, RequestContext};
+use crate::requests::RequestContext;
+use crate::response::HandlerResult;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: ListPartitionReassignmentsRequest<'_> = context.decode(&mut body)?;

@@ -7,7 +7,8 @@ use klamm_protocol::messages::ListTransactionsRequest;
 use klamm_protocol::messages::list_transactions_response::{ListTransactionsResponse, TransactionState};
 use klamm_protocol::{ErrorCode, Reader};
 
-use crate::connections::request::{HandlerResult, RequestContext};
+use crate::requests::RequestContext;
+use crate::response::HandlerResult;
 use crate::security::authorization::Resource;
 
 /// States that no listed transaction is ever in.
@@ -21,7 +22,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         Err(_) => return context.respond(&refusal(ErrorCode::INVALID_REGULAR_EXPRESSION)),
     };
     let filter = Filter { request: &request, pattern, now_ms: context.now_ms };
-    let listed = context.broker.transactions().read_all(|shard| filter.list(shard));
+    let listed = context.broker.coordinators().transactions().read_all(|shard| filter.list(shard));
     let may_know =
         |state: &TransactionState<'_>| context.may_list(Resource::TransactionalId(&state.transactional_id));
     let unknown = request.state_filters.iter().filter(|name| !is_state(name));

@@ -18,10 +18,11 @@ use klamm_protocol::{ApiKey, ErrorCode, Reader, Uuid};
 use klamm_security::acl::Operation;
 
 use crate::broker::Broker;
-use crate::connections::peer::Peer;
-use crate::connections::request::{HandlerResult, Outcome, RequestContext};
-use crate::coordinators::internal_topics;
+use crate::internal_topics;
+use crate::requests::RequestContext;
+use crate::response::{HandlerResult, Outcome};
 use crate::security::authorization::Resource;
+use crate::security::peer::Peer;
 
 /// From this version on topics may be named by id.
 const BY_ID_SINCE: i16 = 12;
@@ -36,7 +37,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     keep_each_once(&mut request);
     let missing = topics_to_create(context, &request);
     let names_any = |image: &MetadataImage, leaders: &BTreeSet<i32>| is_led_by(image, &request, leaders);
-    let names_lost_leader = context.broker.names_lost_leader(names_any);
+    let names_lost_leader = context.broker.replicas().names_lost_leader(names_any);
     if missing.is_empty() && !names_lost_leader {
         return context.respond(&answer(context.broker, context.peer, context.version, &request));
     }
@@ -44,12 +45,12 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let request = request.into_static();
     if missing.is_empty() {
         return Ok(Outcome::Later(Box::pin(async move {
-            broker.wait_for_successors(|image, leaders| is_led_by(image, &request, leaders)).await;
+            broker.replicas().wait_for_successors(|image, leaders| is_led_by(image, &request, leaders)).await;
             responder.encode(&answer(&broker, &peer, responder.version, &request))
         })));
     }
     Ok(Outcome::BlocksConnection(Box::pin(async move {
-        broker.create_topics_automatically(missing).await;
+        broker.coordinators().create_topics_automatically(missing).await;
         responder.encode(&answer(&broker, &peer, responder.version, &request))
     })))
 }
@@ -90,7 +91,9 @@ fn topics_to_create(context: &RequestContext<'_>, request: &MetadataRequest<'_>)
     }
     let image = context.broker.image();
     let names = request.topics.iter().flatten().filter_map(|topic| topic.name.as_deref());
-    let may = |operation, resource: Resource<'_>| context.broker.may_see(context.peer, operation, resource);
+    let may = |operation, resource: Resource<'_>| {
+        context.broker.security().may_see(context.peer, operation, resource)
+    };
     let may_create = |name: &&str| {
         may(Operation::Describe, Resource::Topic(name))
             && (may(Operation::Create, Resource::Cluster) || may(Operation::Create, Resource::Topic(name)))
@@ -132,7 +135,7 @@ fn answer<'r>(
             topics.iter().map(|topic| view.requested_topic(topic)).collect()
         }
         _ => {
-            let may_see = |name| broker.may_see(peer, Operation::Describe, Resource::Topic(name));
+            let may_see = |name| broker.security().may_see(peer, Operation::Describe, Resource::Topic(name));
             let seen = image.topics.iter().filter(|topic| may_see(&topic.name));
             seen.map(|topic| view.topic(topic)).collect()
         }
@@ -142,7 +145,7 @@ fn answer<'r>(
     // librdkafka forgets a partition's new leader if the same answer drops the old one from the brokers, and
     // asks again only after a second. So a lost leader stays in its list for a moment.
     if peer.is_librdkafka() {
-        let lost = broker.lost_leaders();
+        let lost = broker.replicas().lost_leaders();
         brokers.extend(view.brokers(|id, is_fenced| is_fenced && lost.contains(&id)));
     }
     MetadataResponse {
@@ -150,7 +153,7 @@ fn answer<'r>(
         brokers,
         cluster_id: Some(broker.cluster_id().to_owned().into()),
         topics,
-        cluster_authorized_operations: broker.operations_if_asked(
+        cluster_authorized_operations: broker.security().operations_if_asked(
             peer,
             request.include_cluster_authorized_operations,
             Resource::Cluster,
@@ -194,14 +197,21 @@ impl View<'_> {
 
     fn requested_topic(&self, wanted: &MetadataRequestTopic<'_>) -> MetadataResponseTopic<'static> {
         let may_see = |name: &str| {
-            self.broker.may(self.peer, ApiKey::Metadata, Operation::Describe, Resource::Topic(name))
+            self.broker.security().may(
+                self.peer,
+                ApiKey::Metadata,
+                Operation::Describe,
+                Resource::Topic(name),
+            )
         };
         let refused = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
         match &wanted.name {
             Some(name) if !may_see(name) => missing_topic(refused, Some(name), Uuid::ZERO),
             Some(name) => match self.image.topics.by_name(name) {
                 Some(topic) => self.topic(topic),
-                None if self.creates && !self.broker.may_create(self.peer, ApiKey::Metadata, name) => {
+                None if self.creates
+                    && !self.broker.security().may_create(self.peer, ApiKey::Metadata, name) =>
+                {
                     missing_topic(refused, Some(name), Uuid::ZERO)
                 }
                 None => MetadataResponseTopic {
@@ -231,7 +241,7 @@ impl View<'_> {
     }
 
     fn authorized_operations(&self, topic: &str) -> i32 {
-        self.broker.operations_if_asked(self.peer, self.operations, Resource::Topic(topic))
+        self.broker.security().operations_if_asked(self.peer, self.operations, Resource::Topic(topic))
     }
 
     fn partition(&self, index: i32, partition: &Partition) -> MetadataResponsePartition {

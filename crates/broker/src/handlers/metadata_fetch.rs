@@ -17,11 +17,10 @@ use tokio::time::{Instant, timeout_at};
 
 use super::fetch::warm;
 use crate::broker::Broker;
-use crate::connections::request::{
-    HandlerResult, Outcome, RequestContext, RequestError, Responder, Response,
-};
 use crate::controller::{MetadataLog, ReplicaRequest, ReplicaStatus, Told};
 use crate::replicas::partition::LogFile;
+use crate::requests::RequestContext;
+use crate::response::{HandlerResult, Outcome, RequestError, Responder, Response};
 
 /// Before this version requests do not name topics by id, and the metadata log is not served.
 const TOPIC_IDS_SINCE: i16 = 13;

@@ -1,12 +1,5 @@
-//! One module for each API: reads the request, does what it asks for, answers.
-
-mod find_partition;
-mod group_reply;
-pub(crate) mod leader_endpoints;
-mod produce_from_mirror;
-mod produce_in_transaction;
-mod share_acknowledgements;
-mod transaction_reply;
+//! One module for each API: reads the request, does what it asks for, answers. [`dispatch`] finds the
+//! handler of a frame.
 
 pub(crate) mod add_offsets_to_txn;
 pub(crate) mod add_partitions_to_txn;
@@ -49,6 +42,7 @@ pub(crate) mod describe_share_group_offsets;
 pub(crate) mod describe_topic_partitions;
 pub(crate) mod describe_transactions;
 pub(crate) mod describe_user_scram_credentials;
+pub(crate) mod dispatch;
 pub(crate) mod elect_leaders;
 pub(crate) mod end_quorum_epoch;
 pub(crate) mod end_txn;
@@ -56,12 +50,15 @@ pub(crate) mod envelope;
 pub(crate) mod fetch;
 pub(crate) mod fetch_snapshot;
 pub(crate) mod find_coordinator;
+mod forwarding;
 pub(crate) mod get_telemetry_subscriptions;
 mod group_description;
+mod group_reply;
 pub(crate) mod heartbeat;
 pub(crate) mod incremental_alter_configs;
 pub(crate) mod init_producer_id;
 pub(crate) mod join_group;
+pub(crate) mod leader_endpoints;
 pub(crate) mod leave_group;
 pub(crate) mod list_config_resources;
 pub(crate) mod list_groups;
@@ -75,11 +72,14 @@ pub(crate) mod offset_delete;
 pub(crate) mod offset_fetch;
 pub(crate) mod offset_for_leader_epoch;
 pub(crate) mod produce;
+mod produce_from_mirror;
+mod produce_in_transaction;
 pub(crate) mod push_telemetry;
 pub(crate) mod remove_raft_voter;
 pub(crate) mod sasl_authenticate;
 pub(crate) mod sasl_handshake;
 pub(crate) mod share_acknowledge;
+mod share_acknowledgements;
 pub(crate) mod share_fetch;
 pub(crate) mod share_group_describe;
 pub(crate) mod share_group_heartbeat;
@@ -88,6 +88,7 @@ pub(crate) mod streams_group_describe;
 pub(crate) mod streams_group_heartbeat;
 pub(crate) mod streams_group_topology_description_update;
 pub(crate) mod sync_group;
+mod transaction_reply;
 pub(crate) mod txn_offset_commit;
 pub(crate) mod unregister_broker;
 pub(crate) mod unregister_controller;

@@ -14,9 +14,10 @@ use klamm_protocol::messages::offset_commit_response::{
 use klamm_protocol::{ErrorCode, Reader};
 use klamm_security::acl::Operation;
 
-use crate::connections::request::{HandlerResult, RequestContext};
 use crate::coordinators::groups::Reply;
 use crate::handlers::group_reply;
+use crate::requests::RequestContext;
+use crate::response::HandlerResult;
 use crate::security::authorization::Resource;
 
 /// From this version on topics are named by id.

@@ -11,8 +11,9 @@ use klamm_protocol::messages::offset_delete_response::{
 use klamm_protocol::{ErrorCode, Reader};
 use klamm_security::acl::Operation;
 
-use crate::connections::request::{HandlerResult, RequestContext};
 use crate::handlers::group_reply;
+use crate::requests::RequestContext;
+use crate::response::HandlerResult;
 use crate::security::authorization::Resource;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {

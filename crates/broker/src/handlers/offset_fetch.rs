@@ -12,11 +12,12 @@ use klamm_protocol::{ErrorCode, Reader, Uuid};
 use klamm_security::acl::Operation;
 
 use crate::broker::Broker;
-use crate::connections::peer::Peer;
-use crate::connections::request::{HandlerResult, RequestContext};
 use crate::coordinators::groups::Reply;
 use crate::handlers::group_reply;
+use crate::requests::RequestContext;
+use crate::response::HandlerResult;
 use crate::security::authorization::Resource;
+use crate::security::peer::Peer;
 
 /// From this version on a request names many groups.
 const GROUPS_SINCE: i16 = 8;
@@ -144,7 +145,9 @@ fn group_of(
     unknown: Vec<OffsetFetchResponseTopics<'static>>,
 ) -> Option<OffsetFetchResponseGroup<'static>> {
     let GroupResponse::OffsetFetch(mut group) = response else { return None };
-    group.topics.retain(|topic| broker.may_see(peer, Operation::Describe, Resource::Topic(&topic.name)));
+    group
+        .topics
+        .retain(|topic| broker.security().may_see(peer, Operation::Describe, Resource::Topic(&topic.name)));
     group.topics.extend(unknown);
     Some(group)
 }

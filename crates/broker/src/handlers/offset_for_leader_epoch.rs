@@ -9,17 +9,19 @@ use klamm_protocol::messages::offset_for_leader_epoch_response::{
 use klamm_protocol::{ErrorCode, Reader};
 use klamm_security::acl::Operation;
 
-use crate::connections::request::{HandlerResult, RequestContext};
 use crate::replicas::partition::Partition;
+use crate::requests::RequestContext;
+use crate::response::HandlerResult;
 use crate::security::authorization::Resource;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: OffsetForLeaderEpochRequest<'_> = context.decode(&mut body)?;
-    let is_broker = context.broker.may_see(context.peer, Operation::ClusterAction, Resource::Cluster);
+    let is_broker =
+        context.broker.security().may_see(context.peer, Operation::ClusterAction, Resource::Cluster);
     let topics = request.topics.iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|asked| {
             let partition = match is_broker {
-                true => context.broker.partition_by_name(&topic.topic, asked.partition),
+                true => context.broker.replicas().partition_by_name(&topic.topic, asked.partition),
                 false => context.partition(Operation::Describe, &topic.topic, asked.partition),
             };
             let end = partition.and_then(|known| find(&known, asked));

@@ -25,12 +25,13 @@ use tokio::time::Instant;
 
 use super::produce_from_mirror;
 use super::produce_in_transaction::{self, Verified};
-use crate::connections::request::{HandlerResult, Outcome, RequestContext, RequestError};
-use crate::coordinators::internal_topics;
 use crate::handlers::leader_endpoints::leader_endpoints;
+use crate::internal_topics;
 use crate::replicas::partition::{
     Acks, AppendError, Appended, HostedTopic, HostedTopics, Partition, TransactionRules,
 };
+use crate::requests::RequestContext;
+use crate::response::{HandlerResult, Outcome, RequestError};
 use crate::security::authorization::Resource;
 use crate::security::client_quotas::Quota;
 
@@ -121,7 +122,7 @@ pub(super) fn append(
     verified: &Verified,
 ) -> Produced {
     // Borrowed throughout: threads that count references to the same topic slow each other down.
-    let hosted = context.broker.hosted();
+    let hosted = context.broker.replicas().hosted();
     let mut produce = Produce {
         context,
         hosted: &hosted,
@@ -271,8 +272,8 @@ impl<'p> Produce<'p> {
     fn not_here(&self, topic: &TopicProduceData<'_>, index: i32) -> Refusal {
         let broker = self.context.broker;
         let found = match self.is_by_id() {
-            true => broker.partition_by_id(topic.topic_id, index),
-            false => broker.partition_by_name(&topic.name, index),
+            true => broker.replicas().partition_by_id(topic.topic_id, index),
+            false => broker.replicas().partition_by_name(&topic.name, index),
         };
         let error_code = found.err().unwrap_or(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         let image = broker.image();

@@ -16,8 +16,9 @@ use klamm_security::acl::Operation;
 use tokio::time::{Instant, timeout_at};
 
 use super::produce;
-use crate::connections::request::{HandlerResult, RequestContext};
 use crate::replicas::partition::{MirrorEnd, Partition};
+use crate::requests::RequestContext;
+use crate::response::HandlerResult;
 
 /// The part of a write that has to wait.
 enum Rest {
@@ -70,7 +71,7 @@ fn begin(
     data: &PartitionProduceData<'_>,
     bytes_left: &mut usize,
 ) -> Begun {
-    let partition = context.broker.partition_by_id(topic_id, data.index)?;
+    let partition = context.broker.replicas().partition_by_id(topic_id, data.index)?;
     let bytes = data.records.as_ref().and_then(|records| records.as_bytes()).unwrap_or_default();
     if !MirrorWrite::is_probe(bytes) {
         context.check_topic_id(Operation::Write, topic_id)?;

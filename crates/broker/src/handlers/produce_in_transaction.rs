@@ -13,9 +13,10 @@ use klamm_protocol::messages::produce_request::ProduceRequest;
 use klamm_records::BatchHeader;
 
 use super::produce::{self, Produced, Refusal};
-use crate::connections::request::{HandlerResult, Outcome, RequestContext, RequestError};
 use crate::coordinators::transactions::membership::Membership;
 use crate::replicas::partition::TransactionRules;
+use crate::requests::RequestContext;
+use crate::response::{HandlerResult, Outcome, RequestError};
 
 /// From this version on partitions are added by the broker.
 const ADDS_SINCE: i16 = 12;
@@ -66,7 +67,7 @@ pub(super) fn checks(context: &RequestContext<'_>, request: &ProduceRequest<'_>)
         return Vec::new();
     }
     let adds = context.version >= ADDS_SINCE;
-    let hosted = context.broker.hosted();
+    let hosted = context.broker.replicas().hosted();
     let mut checks = Vec::new();
     for (topic_at, topic) in request.topic_data.iter().enumerate() {
         let by_id = !topic.topic_id.is_zero();
@@ -132,7 +133,7 @@ async fn ask(
         partitions: checks.iter().map(|check| (check.topic.clone(), check.index)).collect(),
         adds: version >= ADDS_SINCE,
     };
-    let errors = membership.confirm(broker).await;
+    let errors = membership.confirm(broker.coordinators()).await;
     let outcomes = checks.into_iter().zip(errors).map(|(check, error)| {
         // All records of a request are one producer's.
         let is_same = check.producer == (producer_id, producer_epoch);

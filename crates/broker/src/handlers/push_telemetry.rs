@@ -4,7 +4,8 @@ use klamm_protocol::messages::{PushTelemetryRequest, PushTelemetryResponse};
 use klamm_protocol::{ErrorCode, Reader};
 use klamm_records::Compression;
 
-use crate::connections::request::{HandlerResult, RequestContext};
+use crate::requests::RequestContext;
+use crate::response::HandlerResult;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let error_code = push(context, &context.decode(&mut body)?).err().unwrap_or(ErrorCode::NONE);
@@ -12,12 +13,12 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
 }
 
 fn push(context: &RequestContext<'_>, request: &PushTelemetryRequest<'_>) -> Result<(), ErrorCode> {
-    let (clients, instance) = (&context.broker.metrics().clients, request.client_instance_id);
+    let (clients, instance) = (context.broker.metrics().clients(), request.client_instance_id);
     // Kafka reserves the ids 0 and 1.
     if instance.as_u128() <= 1 {
         return Err(ErrorCode::INVALID_REQUEST);
     }
-    let subscription = clients.subscription(context, instance);
+    let subscription = clients.subscription(&context.pusher(), instance);
     if request.subscription_id != subscription.id() {
         return Err(ErrorCode::UNKNOWN_SUBSCRIPTION_ID);
     }
@@ -35,5 +36,5 @@ fn push(context: &RequestContext<'_>, request: &PushTelemetryRequest<'_>) -> Res
         return Ok(());
     }
     let metrics = codec.decompress(&request.metrics, bytes_max).map_err(|_| ErrorCode::INVALID_RECORD)?;
-    clients.push(context, instance, &subscription, &metrics)
+    clients.push(&context.pusher(), instance, &subscription, &metrics)
 }

@@ -7,8 +7,9 @@ use klamm_protocol::{ErrorCode, Reader};
 use klamm_quorum::VoterChangeError;
 use klamm_quorum::wire::{check_cluster_id, voter_to_remove};
 
-use crate::connections::request::{HandlerResult, RequestContext, RequestError};
 use crate::controller::ReplicaRequest;
+use crate::requests::RequestContext;
+use crate::response::{HandlerResult, RequestError};
 
 type Response = RemoveRaftVoterResponse<'static>;
 

@@ -3,7 +3,8 @@
 use klamm_protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 use klamm_protocol::{ErrorCode, Reader};
 
-use crate::connections::request::{HandlerResult, RequestContext};
+use crate::requests::RequestContext;
+use crate::response::HandlerResult;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: SaslAuthenticateRequest<'_> = context.decode(&mut body)?;
@@ -12,7 +13,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         error_message: Some(message.into()),
         ..Default::default()
     };
-    match context.peer.session.authenticate(context.broker, context.peer, &request.auth_bytes) {
+    match context.peer.session.authenticate(context.broker.security(), context.peer, &request.auth_bytes) {
         Some(Ok(step)) => context.respond(&SaslAuthenticateResponse {
             auth_bytes: step.bytes.into(),
             session_lifetime_ms: step.lifetime_ms,

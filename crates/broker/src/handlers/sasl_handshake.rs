@@ -4,14 +4,15 @@
 use klamm_protocol::messages::{SaslHandshakeRequest, SaslHandshakeResponse};
 use klamm_protocol::{ErrorCode, Reader};
 
-use crate::connections::request::{HandlerResult, RequestContext};
+use crate::requests::RequestContext;
+use crate::response::HandlerResult;
 
 /// From this version on messages of the login are requests.
 const REQUESTS_SINCE: i16 = 1;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: SaslHandshakeRequest<'_> = context.decode(&mut body)?;
-    let listener = context.broker.security.listener(&context.peer.listener);
+    let listener = context.broker.security().listener(&context.peer.listener);
     let logins = listener.as_ref().map(|listener| &listener.logins);
     let enabled = logins.map(|logins| &logins.mechanisms[..]).unwrap_or_default();
     let mechanisms = enabled.iter().map(|mechanism| mechanism.name().into()).collect();

@@ -11,10 +11,11 @@ use klamm_protocol::{ErrorCode, Reader};
 use klamm_replica::share::ShareSessionKey;
 
 use crate::broker::Broker;
-use crate::connections::request::{HandlerResult, RequestContext};
 use crate::handlers::leader_endpoints::leader_endpoints;
 use crate::handlers::share_acknowledgements::{Acknowledged, Acknowledgements, check_member, leader_hint};
-use crate::replicas::share::ShareSettings;
+use crate::requests::RequestContext;
+use crate::response::HandlerResult;
+use crate::share::ShareSettings;
 
 /// The epoch of a request that closes its session.
 const FINAL_EPOCH: i32 = -1;
@@ -36,7 +37,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         let acknowledged = acknowledgements.outcomes().await;
         if is_last {
             let closed = broker.shared_partitions().sessions().close(&session);
-            broker.shared_partitions().release(&broker, &session, &closed.unwrap_or_default());
+            broker.shared_partitions().release(&session, &closed.unwrap_or_default());
         }
         Ok(answer(&broker, &listener, &session, acknowledged))
     })

@@ -13,8 +13,8 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use crate::broker::Broker;
-use crate::connections::request::RequestContext;
-use crate::replicas::share::Stored;
+use crate::requests::RequestContext;
+use crate::share::Stored;
 
 /// Longer member ids are refused: a Uuid written out has this many characters.
 const MEMBER_ID_LENGTH_MAX: usize = 36;
@@ -158,7 +158,8 @@ fn acknowledge(
     }
     context.check_topic_id(Operation::Read, at.topic_id).map_err(|error| (error, None))?;
     let broker = context.broker;
-    let partition = broker.partition_by_id(at.topic_id, at.partition).map_err(|error| (error, None))?;
+    let partition =
+        broker.replicas().partition_by_id(at.topic_id, at.partition).map_err(|error| (error, None))?;
     if !partition.leadership().is_here {
         return Err((ErrorCode::NOT_LEADER_OR_FOLLOWER, None));
     }
@@ -167,7 +168,7 @@ fn acknowledge(
     }
     let shared = broker.shared_partitions().known(&session.group_id, at);
     let shared = shared.ok_or((ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, None))?;
-    shared.acknowledge(broker, &session.member_id, batches).map_err(|error| {
+    shared.acknowledge(broker.shared_partitions(), &session.member_id, batches).map_err(|error| {
         let code = match error {
             AcknowledgeError::NeverDelivered(_) => ErrorCode::INVALID_REQUEST,
             AcknowledgeError::NotAcquired(_) | AcknowledgeError::RenewDisabled => {

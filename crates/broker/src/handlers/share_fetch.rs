@@ -22,15 +22,14 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
 use crate::broker::Broker;
-use crate::connections::request::{
-    HandlerResult, Outcome, RequestContext, RequestError, Responder, Response,
-};
 use crate::handlers::fetch::warm;
 use crate::handlers::leader_endpoints::leader_endpoints;
 use crate::handlers::share_acknowledgements::{Acknowledged, Acknowledgements, check_member, leader_hint};
 use crate::replicas::partition::{Reader, Waiting};
-use crate::replicas::share::{ShareSettings, SharedPartition, Taken, Wish};
+use crate::requests::RequestContext;
+use crate::response::{HandlerResult, Outcome, RequestError, Responder, Response};
 use crate::security::client_quotas::{Account, Quota};
+use crate::share::{ShareSettings, SharedPartition, Taken, Wish};
 
 /// The epoch of a request that closes its session.
 const FINAL_EPOCH: i32 = -1;
@@ -147,7 +146,7 @@ impl ShareFetch {
         if self.epoch == FINAL_EPOCH {
             let closed = self.broker.shared_partitions().sessions().close(&self.session);
             let held = closed.unwrap_or_default();
-            self.broker.shared_partitions().release(&self.broker, &self.session, &held);
+            self.broker.shared_partitions().release(&self.session, &held);
         }
         self.answer(taken, acknowledged)
     }
@@ -179,7 +178,7 @@ impl ShareFetch {
         if self.refused.contains(&at.topic_id) {
             return Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED);
         }
-        self.broker.shared_partitions().find(&self.broker, &self.session.group_id, at)
+        self.broker.shared_partitions().find(&self.session.group_id, at)
     }
 
     fn reader(&self) -> Reader {
@@ -206,7 +205,7 @@ impl ShareFetch {
                 acquisition,
                 bytes_max: self.max_bytes.saturating_sub(bytes),
                 min_one_batch: bytes == 0,
-                broker: &self.broker,
+                shares: self.broker.shared_partitions(),
                 woken,
                 request_bytes_max: self.max_bytes,
             };

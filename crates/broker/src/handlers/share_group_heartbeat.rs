@@ -8,10 +8,11 @@ use klamm_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatRe
 use klamm_protocol::{ErrorCode, Reader};
 use tokio::sync::oneshot;
 
-use crate::connections::request::{HandlerResult, RequestContext, RequestError};
 use crate::coordinators::group_protocols::GroupProtocol;
 use crate::environment::Place;
 use crate::handlers::group_reply;
+use crate::requests::RequestContext;
+use crate::response::{HandlerResult, RequestError};
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     if let Some(reason) = GroupProtocol::Share.refusal(context.broker) {
@@ -34,7 +35,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             let (response, start) = *beat;
             let _ = sender.send(response);
             if let Some(start) = start {
-                broker.start_share_states(&start).await;
+                broker.coordinators().start_share_states(&start).await;
             }
         }
     });

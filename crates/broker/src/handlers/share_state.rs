@@ -22,8 +22,9 @@ use klamm_protocol::messages::{
 use klamm_protocol::{ErrorCode, Reader, Uuid};
 
 use crate::broker::Broker;
-use crate::connections::request::{HandlerResult, RequestContext};
 use crate::coordinators::share_state::ShareStateRequest;
+use crate::requests::RequestContext;
+use crate::response::HandlerResult;
 
 /// A partition of a request: its index, and what is asked.
 type Asked = (i32, ShareStateRequest);
@@ -192,7 +193,10 @@ fn ask(
             let mut answers = Vec::with_capacity(partitions.len());
             for (partition, request) in partitions {
                 let key = ShareStateKey { group_id: group_id.clone(), topic_id, partition };
-                answers.push((partition, broker.share_states().call(&broker, &key, &request).await));
+                answers.push((
+                    partition,
+                    broker.coordinators().share_states().call(&broker, &key, &request).await,
+                ));
             }
             results.push((topic_id, answers));
         }

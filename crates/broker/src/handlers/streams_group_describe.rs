@@ -4,8 +4,9 @@ use klamm_protocol::Reader;
 use klamm_protocol::messages::streams_group_describe_response::DescribedGroup;
 use klamm_protocol::messages::{StreamsGroupDescribeRequest, StreamsGroupDescribeResponse};
 
-use crate::connections::request::{HandlerResult, RequestContext};
 use crate::handlers::group_description::describe_groups;
+use crate::requests::RequestContext;
+use crate::response::HandlerResult;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: StreamsGroupDescribeRequest<'_> = context.decode(&mut body)?;

@@ -14,12 +14,13 @@ use klamm_protocol::{ApiKey, ErrorCode, Reader};
 use tokio::sync::oneshot;
 
 use crate::broker::Broker;
-use crate::connections::peer::Peer;
-use crate::connections::request::{HandlerResult, RequestContext};
 use crate::coordinators::group_protocols::GroupProtocol;
-use crate::coordinators::internal_topics;
 use crate::environment::Place;
 use crate::handlers::group_reply;
+use crate::internal_topics;
+use crate::requests::RequestContext;
+use crate::response::HandlerResult;
+use crate::security::peer::Peer;
 
 /// The status code of a group whose internal topics do not exist.
 const MISSING_INTERNAL_TOPICS: i8 = 3;
@@ -99,15 +100,16 @@ async fn create(
     missing: Vec<CreatableTopic<'static>>,
 ) -> Result<(), String> {
     let names = missing.iter().map(|topic| &*topic.name);
-    let refused: Vec<_> =
-        names.filter(|name| !broker.may_create(peer, ApiKey::StreamsGroupHeartbeat, name)).collect();
+    let refused: Vec<_> = names
+        .filter(|name| !broker.security().may_create(peer, ApiKey::StreamsGroupHeartbeat, name))
+        .collect();
     if !refused.is_empty() {
         return Err(format!(
             "Internal topics are missing, and need the right CREATE: {}.",
             refused.join(", ")
         ));
     }
-    let (asked, (sender, failures)) = (Arc::clone(broker), oneshot::channel());
+    let (asked, (sender, failures)) = (broker.controller_client().clone(), oneshot::channel());
     broker.environment().spawn(Place::Control, move || async move {
         drop(sender.send(asked.create_topics(missing).await));
     });

@@ -3,9 +3,9 @@
 use klamm_coordinator::{RequestContext as ShardContext, TransactionShard, TransactionStep};
 use klamm_protocol::ErrorCode;
 
-use crate::connections::request::RequestContext;
 use crate::coordinators::driver::moment;
 use crate::coordinators::transactions::Reply;
+use crate::requests::RequestContext;
 
 /// Hands a request to the shard of its transactional id.
 pub(crate) fn call(
@@ -14,8 +14,8 @@ pub(crate) fn call(
     input: impl FnOnce(&mut TransactionShard, &ShardContext<'_>) -> TransactionStep,
 ) -> Reply {
     let broker = context.broker;
-    let partition = broker.transaction_partition(transactional_id);
-    broker.transactions().call(moment(broker.environment()), partition, input)
+    let partition = broker.coordinators().transaction_partition(transactional_id);
+    broker.coordinators().transactions().call(moment(broker.environment()), partition, input)
 }
 
 /// The error as a request of this version knows it: before `fenced_since` a fenced producer has an invalid

@@ -17,11 +17,12 @@ use klamm_records::{Attributes, BatchHeader};
 use klamm_security::acl::Operation;
 
 use super::{group_reply, offset_commit};
-use crate::connections::request::{HandlerResult, Outcome, RequestContext};
 use crate::coordinators::driver::moment;
 use crate::coordinators::groups::{Caller, Reply};
-use crate::coordinators::internal_topics::CONSUMER_OFFSETS;
 use crate::coordinators::transactions::membership::Membership;
+use crate::internal_topics::CONSUMER_OFFSETS;
+use crate::requests::RequestContext;
+use crate::response::{HandlerResult, Outcome};
 use crate::security::authorization::Resource;
 
 /// From this version on the group's partition is added to the transaction.
@@ -69,7 +70,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let client_host = format!("/{}", context.peer.address.ip());
     Ok(Outcome::BlocksConnection(Box::pin(async move {
         let version = responder.version;
-        let partition = broker.group_partition(&request.group_id);
+        let partition = broker.coordinators().group_partition(&request.group_id);
         let response = match verify(&broker, &request, partition, version).await {
             Err(error) => offset_commit::refuse(&commit, error),
             Ok(verification) => {
@@ -81,9 +82,10 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
                 let now = moment(broker.environment());
                 let caller =
                     Caller { api_version: version, client_id: &client_id, client_host: &client_host, now };
-                let reply: Reply = broker.groups().call(&caller, partition, |shard, context| {
-                    shard.txn_offset_commit(context, producer, &commit)
-                });
+                let reply: Reply =
+                    broker.coordinators().groups().call(&caller, partition, |shard, context| {
+                        shard.txn_offset_commit(context, producer, &commit)
+                    });
                 match group_reply::wait(reply).await? {
                     GroupResponse::OffsetCommit(response) => response,
                     _ => offset_commit::refuse(&commit, ErrorCode::UNKNOWN_SERVER_ERROR),
@@ -115,7 +117,7 @@ async fn verify(
     if !adds && !broker.config().transaction_partition_verification_enable {
         return Ok(None);
     }
-    let Ok(log) = broker.partition_by_name(CONSUMER_OFFSETS, partition) else {
+    let Ok(log) = broker.replicas().partition_by_name(CONSUMER_OFFSETS, partition) else {
         return Err(ErrorCode::NOT_COORDINATOR);
     };
     let header = BatchHeader {
@@ -133,7 +135,7 @@ async fn verify(
         partitions: vec![(CONSUMER_OFFSETS.to_owned(), partition)],
         adds,
     };
-    match membership.confirm(broker).await.first().copied().unwrap_or_default() {
+    match membership.confirm(broker.coordinators()).await.first().copied().unwrap_or_default() {
         ErrorCode::NONE => Ok(Some(Some(guard.number()))),
         ErrorCode::PRODUCER_FENCED => Err(ErrorCode::INVALID_PRODUCER_EPOCH),
         ErrorCode::TRANSACTION_ABORTABLE if version < ABORTABLE_SINCE => Err(ErrorCode::INVALID_TXN_STATE),

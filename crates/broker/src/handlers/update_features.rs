@@ -3,7 +3,8 @@
 use klamm_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 use klamm_protocol::{ErrorCode, Reader};
 
-use crate::connections::request::{HandlerResult, RequestContext, RequestError};
+use crate::requests::RequestContext;
+use crate::response::{HandlerResult, RequestError};
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: UpdateFeaturesRequest<'_> = context.decode(&mut body)?;

@@ -4,13 +4,16 @@
 use klamm_protocol::Reader;
 use klamm_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 
-use crate::connections::request::{HandlerResult, RequestContext};
 use crate::coordinators::transactions::markers;
+use crate::requests::RequestContext;
+use crate::response::HandlerResult;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: WriteTxnMarkersRequest<'_> = context.decode(&mut body)?;
     let (request, broker) = (request.into_static(), context.broker.clone());
     context.respond_later(async move {
-        Ok(WriteTxnMarkersResponse { markers: markers::write_here(&broker, &request.markers).await })
+        Ok(WriteTxnMarkersResponse {
+            markers: markers::write_here(broker.coordinators(), &request.markers).await,
+        })
     })
 }

@@ -7,7 +7,7 @@ use klamm_coordinator::TransactionState;
 use klamm_protocol::messages::ListGroupsRequest;
 
 use super::exposition::{Kind, Page};
-use crate::broker::Broker;
+use crate::metrics::Metrics;
 
 /// The gauge of each protocol whose coordinator assigns, with its states.
 const PROTOCOLS: [(&str, &str, &[&str]); 3] = [
@@ -24,16 +24,16 @@ const PROTOCOLS: [(&str, &str, &[&str]); 3] = [
     ),
 ];
 
-pub(super) fn write(page: &mut Page, broker: &Broker) {
-    write_groups(page, broker);
-    write_transactions(page, broker);
-    let sessions = broker.shared_partitions().sessions().len();
+pub(super) fn write(page: &mut Page, metrics: &Metrics) {
+    write_groups(page, metrics);
+    write_transactions(page, metrics);
+    let sessions = metrics.shared_partitions.sessions().len();
     page.gauge("kafka_server_sharesessioncache_sharesessionscount", "Share sessions.", sessions);
 }
 
-fn write_groups(page: &mut Page, broker: &Broker) {
+fn write_groups(page: &mut Page, metrics: &Metrics) {
     let mut counts: BTreeMap<String, BTreeMap<String, usize>> = BTreeMap::new();
-    let Ok(_) = broker.groups().read_all(|shard| {
+    let Ok(_) = metrics.coordinators.groups().read_all(|shard| {
         for group in shard.list_groups(&ListGroupsRequest::default()).unwrap_or_default() {
             let states = counts.entry(group.group_type.into_owned()).or_default();
             *states.entry(group.group_state.into_owned()).or_default() += 1;
@@ -55,11 +55,11 @@ fn write_groups(page: &mut Page, broker: &Broker) {
     }
 }
 
-fn write_transactions(page: &mut Page, broker: &Broker) {
+fn write_transactions(page: &mut Page, metrics: &Metrics) {
     use TransactionState::{Ongoing, PrepareAbort, PrepareCommit};
     let mut counts = BTreeMap::from(TransactionState::ALL.map(|state| (state, 0_usize)));
-    let (now_ms, mut age_ms_max) = (broker.environment().clock.now_ms(), 0);
-    let Ok(_) = broker.transactions().read_all(|shard| {
+    let (now_ms, mut age_ms_max) = (metrics.node().environment().clock.now_ms(), 0);
+    let Ok(_) = metrics.coordinators.transactions().read_all(|shard| {
         for transaction in shard.list().into_iter().flatten() {
             *counts.entry(transaction.state).or_default() += 1;
             if matches!(transaction.state, Ongoing | PrepareCommit | PrepareAbort) {

@@ -3,11 +3,11 @@
 use klamm_log::LogDirectory;
 use klamm_metadata::cluster::BrokerRegistration;
 
-use crate::broker::Broker;
+use crate::metrics::Metrics;
 
 /// What is broken and stays so until somebody acts; nothing when the broker is healthy.
-pub(super) fn health_problems(broker: &Broker) -> Vec<String> {
-    let directories = broker.log_dirs().directories().iter();
+pub(super) fn health_problems(metrics: &Metrics) -> Vec<String> {
+    let directories = metrics.replicas().log_dirs().directories().iter();
     directories.filter_map(|directory| offline(directory)).collect()
 }
 
@@ -17,15 +17,19 @@ fn offline(directory: &LogDirectory) -> Option<String> {
 }
 
 /// Why clients are better served elsewhere now; nothing when the broker is ready.
-pub(super) fn readiness_problems(broker: &Broker) -> Vec<String> {
-    let image = broker.image();
-    let registration = image.cluster.broker(broker.node_id());
-    let is_stopping = *broker.stopping().borrow();
-    let place = match broker.roles.broker {
-        true => place_problem(registration.map(|registration| &**registration), broker.epoch(), is_stopping),
+pub(super) fn readiness_problems(metrics: &Metrics) -> Vec<String> {
+    let image = metrics.node().image();
+    let registration = image.cluster.broker(metrics.node().node_id());
+    let is_stopping = *metrics.node().stopping().borrow();
+    let place = match metrics.node().roles().broker {
+        true => place_problem(
+            registration.map(|registration| &**registration),
+            metrics.node().epoch(),
+            is_stopping,
+        ),
         false => is_stopping.then_some("the node is stopping"),
     };
-    let loading = loading_problem(broker.groups().loading_count());
+    let loading = loading_problem(metrics.coordinators.groups().loading_count());
     [place.map(str::to_owned), loading].into_iter().flatten().collect()
 }
 

@@ -33,38 +33,77 @@ use std::time::Duration;
 
 use klamm_protocol::{ApiKey, ErrorCode};
 
+pub(crate) use clients::Pusher;
 pub(crate) use exposition::shortened;
 pub use otlp::{Sampling, Telemetry};
 pub(crate) use server::serve;
-pub(crate) use traffic::Traffic;
 
 use clients::ClientMetrics;
 use otlp::Spans;
 use requests::RequestCounters;
 
-/// All counters of a broker.
+use crate::connection_count::ConnectionCount;
+use crate::coordinators::Coordinators;
+use crate::node::Node;
+use crate::replicas::Replicas;
+use crate::replicas::traffic::Traffic;
+use crate::share::SharedPartitions;
+use crate::tier::Tier;
+
+/// All counters of a broker, and the parts that a scrape reads.
 pub(crate) struct Metrics {
+    coordinators: Arc<Coordinators>,
+    shared_partitions: Arc<SharedPartitions>,
+    tier: Option<Tier>,
+    connections: Arc<ConnectionCount>,
     requests: RequestCounters,
     /// Of all topics together, by thread.
     traffic: Box<[Traffic]>,
     started_ms: i64,
-    pub(crate) clients: ClientMetrics,
+    clients: ClientMetrics,
     /// Set if requests are traced.
-    pub(crate) spans: OnceLock<Arc<Spans>>,
+    spans: OnceLock<Arc<Spans>>,
 }
 
 impl Metrics {
-    /// Counters that `threads` threads can use without getting in each other's way; more threads share them.
-    pub(crate) fn new(threads: usize, started_ms: i64) -> Self {
-        let threads = threads.max(1);
+    /// Returns counters for each of the node's threads, so that they do not get in each other's way.
+    pub(crate) fn new(
+        coordinators: Arc<Coordinators>,
+        shared_partitions: Arc<SharedPartitions>,
+        tier: Option<Tier>,
+        connections: Arc<ConnectionCount>,
+    ) -> Self {
+        let environment = coordinators.node().environment();
+        let (threads, started_ms) = (environment.executors.workers() + 1, environment.clock.now_ms());
         let traffic = (0..threads).map(|_| Traffic::default()).collect();
         Self {
+            coordinators,
+            shared_partitions,
+            tier,
+            connections,
             requests: RequestCounters::new(threads),
             traffic,
             started_ms,
             clients: ClientMetrics::default(),
             spans: OnceLock::new(),
         }
+    }
+
+    fn node(&self) -> &Node {
+        self.coordinators.node()
+    }
+
+    fn replicas(&self) -> &Replicas {
+        self.coordinators.replicas()
+    }
+
+    pub(crate) fn clients(&self) -> &ClientMetrics {
+        &self.clients
+    }
+
+    /// `None` unless requests are traced.
+    pub(crate) fn spans(&self) -> Option<&Arc<Spans>> {
+        self.spans.get()
     }
 
     /// A request has arrived.

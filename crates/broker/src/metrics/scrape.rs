@@ -7,46 +7,48 @@ use super::groups::GroupSamples;
 use super::partitions::ReplicaSamples;
 use super::process::ProcessSample;
 use super::quorum;
-use super::traffic::{self, TrafficSample};
-use crate::broker::Broker;
+use super::traffic;
 use crate::limits::METRICS_TOPICS_MAX;
+use crate::metrics::Metrics;
 use crate::replicas::partition::HostedTopics;
+use crate::replicas::traffic::TrafficSample;
 
 /// The page. Takes as long as there are partitions and committed offsets; not for a thread that serves
 /// connections.
-pub(super) fn page(broker: &Broker) -> String {
+pub(super) fn page(metrics: &Metrics) -> String {
     let mut page = Page::default();
-    write(&mut page, broker);
+    write(&mut page, metrics);
     page.into_string()
 }
 
-pub(super) fn write(page: &mut Page, broker: &Broker) {
-    let (image, hosted) = (broker.image(), broker.hosted());
-    write_process(page, broker);
-    write_broker(page, broker);
-    write_disk_space(page, broker);
-    broker.metrics().requests.write(page);
-    let topics_omitted = write_traffic(page, broker, &hosted);
-    let replicas = ReplicaSamples::of(&image, &hosted, broker.node_id());
+pub(super) fn write(page: &mut Page, metrics: &Metrics) {
+    let (image, hosted) = (metrics.node().image(), metrics.replicas().hosted());
+    write_process(page, metrics);
+    write_broker(page, metrics);
+    write_disk_space(page, metrics);
+    metrics.requests.write(page);
+    let topics_omitted = write_traffic(page, metrics, &hosted);
+    let replicas = ReplicaSamples::of(&image, &hosted, metrics.node().node_id());
     replicas.write(page);
-    ClusterSample::of(&image).write(page, broker.controller().leader_id() == broker.node_id());
-    quorum::write(page, &broker.controller().replica_status().borrow());
-    let groups = GroupSamples::of(broker.groups(), &hosted);
+    ClusterSample::of(&image)
+        .write(page, metrics.replicas().controller_client().handle().leader_id() == metrics.node().node_id());
+    quorum::write(page, &metrics.replicas().controller_client().handle().replica_status().borrow());
+    let groups = GroupSamples::of(metrics.coordinators.groups(), &hosted);
     groups.write(page);
-    coordination::write(page, broker);
-    super::tier::write(page, broker);
+    coordination::write(page, metrics);
+    super::tier::write(page, metrics);
     let help = "Things whose series are left out, because there are more than the page may show.";
     let mut omitted = page.family("klamm_metrics_omitted", Kind::Gauge, help);
     omitted.sample(&[("of", "topics")], topics_omitted);
     omitted.sample(&[("of", "partitions")], replicas.omitted());
     omitted.sample(&[("of", "committed_offsets")], groups.omitted());
-    broker.metrics().clients.write(page, broker.environment().clock.monotonic_ms());
+    metrics.clients().write(page, metrics.node().environment().clock.monotonic_ms());
 }
 
-fn write_process(page: &mut Page, broker: &Broker) {
+fn write_process(page: &mut Page, metrics: &Metrics) {
     let mut info = page.family("klamm_build_info", Kind::Gauge, "The version, in a label.");
     info.sample(&[("version", env!("CARGO_PKG_VERSION"))], 1);
-    let started_seconds = broker.metrics().started_ms as f64 / 1000.0;
+    let started_seconds = metrics.started_ms as f64 / 1000.0;
     page.gauge(
         "process_start_time_seconds",
         "When the broker started, in seconds since 1970.",
@@ -55,10 +57,10 @@ fn write_process(page: &mut Page, broker: &Broker) {
     ProcessSample::take().write(page);
 }
 
-fn write_broker(page: &mut Page, broker: &Broker) {
+fn write_broker(page: &mut Page, metrics: &Metrics) {
     let help = "1 starting, 3 running, 7 shutting down.";
-    page.gauge("kafka_server_kafkaserver_brokerstate", help, broker_state(broker));
-    let connections = broker.connections();
+    page.gauge("kafka_server_kafkaserver_brokerstate", help, broker_state(metrics));
+    let connections = &metrics.connections;
     let help = "Connections that are open.";
     page.gauge("kafka_server_socket_server_metrics_connection_count", help, connections.open());
     let help = "Connections accepted.";
@@ -72,9 +74,9 @@ fn write_broker(page: &mut Page, broker: &Broker) {
     let help = "Connections refused over a limit.";
     page.counter("klamm_connections_refused_total", help, connections.refused());
     let help = "Incremental fetch sessions.";
-    let sessions = broker.fetch_sessions().len();
+    let sessions = metrics.replicas().fetch_sessions().len();
     page.gauge("kafka_server_fetchsessioncache_numincrementalfetchsessions", help, sessions);
-    let directories = broker.log_dirs().directories();
+    let directories = metrics.replicas().log_dirs().directories();
     let offline = directories.iter().filter(|directory| !directory.is_online()).count();
     page.gauge(
         "kafka_log_logmanager_offlinelogdirectorycount",
@@ -89,11 +91,13 @@ fn write_broker(page: &mut Page, broker: &Broker) {
     }
 }
 
-fn write_disk_space(page: &mut Page, broker: &Broker) {
+fn write_disk_space(page: &mut Page, metrics: &Metrics) {
     let help = "The share of a log directory's volume that is free, from 0 to 1.";
     let mut family = page.family("klamm_log_directory_free_ratio", Kind::Gauge, help);
-    for directory in broker.log_dirs().directories().iter().filter(|directory| directory.is_online()) {
-        if let Ok(space) = broker.environment().disk.space(directory.path()) {
+    for directory in
+        metrics.replicas().log_dirs().directories().iter().filter(|directory| directory.is_online())
+    {
+        if let Ok(space) = metrics.node().environment().disk.space(directory.path()) {
             let ratio = space.usable_bytes as f64 / space.total_bytes.max(1) as f64;
             family.sample(&[("logDirectory", &directory.path().display().to_string())], ratio);
         }
@@ -101,19 +105,19 @@ fn write_disk_space(page: &mut Page, broker: &Broker) {
 }
 
 /// Kafka's numbers for the stages of a broker's life.
-fn broker_state(broker: &Broker) -> u8 {
-    let image = broker.image();
-    if *broker.stopping().borrow() {
+fn broker_state(metrics: &Metrics) -> u8 {
+    let image = metrics.node().image();
+    if *metrics.node().stopping().borrow() {
         return 7;
     }
-    let registration = image.cluster.broker(broker.node_id());
-    let is_running =
-        registration.is_some_and(|broker_here| broker_here.epoch == broker.epoch() && !broker_here.fenced);
+    let registration = image.cluster.broker(metrics.node().node_id());
+    let is_running = registration
+        .is_some_and(|broker_here| broker_here.epoch == metrics.node().epoch() && !broker_here.fenced);
     if is_running { 3 } else { 1 }
 }
 
 /// Writes the traffic of all topics and of each that has any. Returns how many topics are left out.
-fn write_traffic(page: &mut Page, broker: &Broker, hosted: &HostedTopics) -> usize {
+fn write_traffic(page: &mut Page, metrics: &Metrics, hosted: &HostedTopics) -> usize {
     let sampled = hosted.topics().map(|topic| {
         let counters = topic.partitions().map(|partition| partition.traffic());
         (&**topic.name(), TrafficSample::of(counters))
@@ -123,6 +127,6 @@ fn write_traffic(page: &mut Page, broker: &Broker, hosted: &HostedTopics) -> usi
     topics.sort_by_key(|(name, _)| *name);
     let omitted = topics.len().saturating_sub(METRICS_TOPICS_MAX);
     topics.truncate(METRICS_TOPICS_MAX);
-    traffic::write(page, TrafficSample::of(&broker.metrics().traffic), &topics);
+    traffic::write(page, TrafficSample::of(&metrics.traffic), &topics);
     omitted
 }

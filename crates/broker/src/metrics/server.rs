@@ -9,18 +9,18 @@ use tokio::sync::Semaphore;
 use super::exposition::CONTENT_TYPE;
 use super::http::{self, Reply};
 use super::{health, scrape};
-use crate::broker::Broker;
 use crate::environment::Place;
 use crate::limits::{ACCEPT_RETRY_MS, METRICS_CONNECTIONS_MAX, METRICS_EXCHANGE_MS_MAX};
+use crate::metrics::Metrics;
 
 /// Serves `/metrics`, `/health` and `/ready` for ever.
-pub(crate) async fn serve(broker: Arc<Broker>, mut listener: Box<dyn Listener>) {
+pub(crate) async fn serve(metrics: Arc<Metrics>, mut listener: Box<dyn Listener>) {
     let places = Arc::new(Semaphore::new(METRICS_CONNECTIONS_MAX));
     while let Ok(place) = places.clone().acquire_owned().await {
         match listener.accept().await {
             Ok(accepted) => {
-                let asked = broker.clone();
-                broker.environment().spawn(Place::Control, move || async move {
+                let asked = metrics.clone();
+                metrics.node().environment().spawn(Place::Control, move || async move {
                     let _place = place;
                     exchange(asked, accepted).await;
                 });
@@ -33,11 +33,11 @@ pub(crate) async fn serve(broker: Arc<Broker>, mut listener: Box<dyn Listener>) 
     }
 }
 
-async fn exchange(broker: Arc<Broker>, accepted: Accepted) {
+async fn exchange(metrics: Arc<Metrics>, accepted: Accepted) {
     let peer = accepted.peer;
     let exchange = async {
         let mut stream = accepted.attach(klamm_net::SocketBuffers::default())?;
-        http::serve(&mut stream, |path| reply(broker, path)).await
+        http::serve(&mut stream, |path| reply(metrics, path)).await
     };
     let limit = Duration::from_millis(METRICS_EXCHANGE_MS_MAX);
     match tokio::time::timeout(limit, exchange).await {
@@ -47,17 +47,17 @@ async fn exchange(broker: Arc<Broker>, accepted: Accepted) {
     }
 }
 
-async fn reply(broker: Arc<Broker>, path: String) -> Reply {
+async fn reply(metrics: Arc<Metrics>, path: String) -> Reply {
     match path.as_str() {
         "/metrics" => {
-            let scraped = broker.clone();
-            match broker.environment().blocking(move || scrape::page(&scraped)).await {
+            let scraped = metrics.clone();
+            match metrics.node().environment().blocking(move || scrape::page(&scraped)).await {
                 Ok(body) => Reply { status: "200 OK", content_type: CONTENT_TYPE, body },
                 Err(stopped) => verdict(&[stopped.to_string()]),
             }
         }
-        "/health" => verdict(&health::health_problems(&broker)),
-        "/ready" => verdict(&health::readiness_problems(&broker)),
+        "/health" => verdict(&health::health_problems(&metrics)),
+        "/ready" => verdict(&health::readiness_problems(&metrics)),
         _ => Reply::text("404 Not Found", "there are /metrics, /health and /ready\n"),
     }
 }

@@ -1,8 +1,9 @@
 //! Tiered storage, under Kafka's names. A node without it has none of these.
 
 use super::exposition::{Kind, Page};
-use crate::broker::Broker;
 use crate::limits::METRICS_TOPICS_MAX;
+use crate::metrics::Metrics;
+use crate::tier::Tier;
 use crate::tier::counters::Figure;
 
 macro_rules! kafka {
@@ -44,9 +45,9 @@ const FIGURES: &[(Figure, &str, &str)] = &[
     ),
 ];
 
-pub(super) fn write(page: &mut Page, broker: &Broker) {
-    let Some(tier) = &broker.tier else { return };
-    let mut figures = tier.figures(&broker.hosted());
+pub(super) fn write(page: &mut Page, metrics: &Metrics) {
+    let Some(tier) = metrics.tier.as_ref().map(Tier::state) else { return };
+    let mut figures = tier.figures(&metrics.replicas().hosted());
     for (figure, name, help) in FIGURES {
         let kind = if name.ends_with("_total") { Kind::Counter } else { Kind::Gauge };
         let mut family = page.family(name, kind, help);

@@ -4,23 +4,28 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_net::peer::{Link, PeerConnection, PeerError};
+use klamm_net::peer::{Link, LinkSecurity, PeerConnection, PeerError};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::environment::Environment;
 use crate::limits::{PEER_FRAME_BYTES_MAX, PEER_REFUSAL_LOG_INTERVAL_MS};
-use crate::security::transport::Reloadable;
 use crate::worker_threads::worker_pool;
+
+/// A listener's certificate and login, which may be reloaded at any time.
+pub(crate) trait Outgoing: Send + Sync {
+    /// Returns how this node secures a connection to another node's listener of this name.
+    fn outgoing(&self) -> LinkSecurity;
+}
 
 pub(crate) struct Dialer {
     /// `None` dials in plaintext.
-    listener: Option<Arc<Reloadable>>,
+    listener: Option<Arc<dyn Outgoing>>,
     warned_at: Mutex<Option<Instant>>,
 }
 
 impl Dialer {
-    pub(crate) fn new(listener: Option<Arc<Reloadable>>) -> Self {
+    pub(crate) fn new(listener: Option<Arc<dyn Outgoing>>) -> Self {
         Self { listener, warned_at: Mutex::default() }
     }
 

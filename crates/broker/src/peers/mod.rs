@@ -8,6 +8,6 @@ mod pool;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use dialer::Dialer;
+pub(crate) use dialer::{Dialer, Outgoing};
 pub(crate) use klamm_net::peer::{PeerAddress, PeerConnection, PeerError};
 pub(crate) use pool::Peers;

@@ -35,6 +35,11 @@ impl Peers {
         Self { environment, dialer, client_id, idle: Mutex::default() }
     }
 
+    /// Opens connections that stay out of the pool.
+    pub(crate) fn dialer(&self) -> &Arc<Dialer> {
+        &self.dialer
+    }
+
     /// Sends a request over a connection that rests, or over a new one, and waits up to `timeout` for the
     /// response.
     pub(crate) async fn call<R: Request>(

@@ -15,17 +15,17 @@ use klamm_metadata::configs::{ConfigResource, ConfigResourceType};
 use klamm_metadata::{MetadataDelta, MetadataImage, Topic, TopicIdPartition, directory_id};
 use klamm_protocol::Uuid;
 
-use crate::broker::Broker;
 use crate::controller::Publisher;
 use crate::controller::config_rules::values;
-use crate::coordinators::transactions::markers;
+use crate::internal_topics::is_internal;
 use crate::replicas::partition::{HostedTopics, Partition, PartitionSettings};
 use crate::replicas::replication::key_of;
-use crate::replicas::{directory_assignments, offline_directories};
+use crate::replicas::{Dependents, Replicas, directory_assignments, offline_directories};
 
 /// The publisher of a broker.
 pub(crate) struct MetadataPublisher {
-    broker: Arc<Broker>,
+    replicas: Arc<Replicas>,
+    dependents: Arc<dyn Dependents>,
     /// Whether the latest metadata had this incarnation of the broker.
     is_registered: bool,
 }
@@ -65,15 +65,15 @@ fn everything(image: &MetadataImage) -> MetadataDelta {
 }
 
 impl MetadataPublisher {
-    pub(crate) fn new(broker: Arc<Broker>) -> Self {
-        Self { broker, is_registered: false }
+    pub(crate) fn new(replicas: Arc<Replicas>, dependents: Arc<dyn Dependents>) -> Self {
+        Self { replicas, dependents, is_registered: false }
     }
 
     async fn follow(&mut self, image: Arc<MetadataImage>, delta: MetadataDelta) {
-        let broker = self.broker.clone();
-        let _following = broker.following.lock().await;
+        let replicas = self.replicas.clone();
+        let _following = replicas.hold_metadata().await;
         self.follow_configs(&image, &delta.configs);
-        let mut hosted = HostedTopics::clone(&self.broker.hosted());
+        let mut hosted = HostedTopics::clone(&self.replicas.hosted());
         let mut deleted = self.delete_topics(&mut hosted, &delta.deleted_topics);
         deleted.extend(self.leave_reassigned(&image, &delta.changed_partitions, &mut hosted));
         // Where there is a new topic of that name, its folders need the place.
@@ -81,41 +81,37 @@ impl MetadataPublisher {
         let (renewed, deleted): (Vec<_>, Vec<_>) = deleted.into_iter().partition(is_renewed);
         self.remove_files(renewed).await;
         self.create_missing(&image, &delta.changed_partitions, &mut hosted).await;
-        offline_directories::leave_replicas(&self.broker, &mut hosted);
+        offline_directories::leave_replicas(&self.replicas, &*self.dependents, &mut hosted);
         let coordinating = self.follow_leaders(&image, &delta.changed_partitions, &hosted);
         if !delta.brokers.is_empty() {
             // `follow_leaders` has told the changed partitions already.
             let told = self.is_registered.then_some(&delta.changed_partitions);
             tell_of_brokers(&image, &hosted, told);
-            self.broker.parking.brokers_changed(&delta.brokers);
+            self.replicas.parking.brokers_changed(&delta.brokers);
         }
-        self.broker.hosted.store(Arc::new(hosted));
-        self.broker.publish_image(image.clone());
-        let coordinators = self.broker.coordinators();
-        coordinators.follow_metadata(&image, &delta);
-        coordinators.topics_deleted(&delta.deleted_topics);
+        self.replicas.hosted.store(Arc::new(hosted));
+        self.dependents.image_is_coming(&image);
+        self.replicas.node().publish_image(image.clone());
+        self.dependents.image_is_published(&image, &delta);
         for (partition, is_led) in coordinating {
             match is_led {
-                true => {
-                    coordinators.led(partition.clone());
-                    markers::send_for(&self.broker, &partition);
-                }
-                false => coordinators.lost(partition.topic(), partition.index()),
+                true => self.dependents.led(&partition),
+                false => self.dependents.lost(partition.topic(), partition.index()),
             }
         }
         self.remove_files(deleted).await;
-        directory_assignments::report(&self.broker, &image, &delta.changed_partitions);
+        directory_assignments::report(&self.replicas, &image, &delta.changed_partitions);
     }
 
     /// Rebuilds the settings that a change touches: the broker's with all topics', or single topics'.
     fn follow_configs(&self, image: &MetadataImage, changed: &BTreeSet<ConfigResource>) {
         if changed.iter().any(|resource| resource.kind == ConfigResourceType::Broker) {
             self.follow_broker_config(image);
-            let hosted = self.broker.hosted();
+            let hosted = self.replicas.hosted();
             hosted.topics().for_each(|topic| self.configure(image, topic.name(), topic.partitions()));
             return;
         }
-        let hosted = self.broker.hosted();
+        let hosted = self.replicas.hosted();
         for resource in changed.iter().filter(|resource| resource.kind == ConfigResourceType::Topic) {
             if let Some(topic) = hosted.by_name(&resource.name) {
                 self.configure(image, topic.name(), topic.partitions());
@@ -128,26 +124,23 @@ impl MetadataPublisher {
             image.configs.of(&resource).map(|settings| values(settings.iter())).unwrap_or_default()
         };
         let cluster = dynamic(ConfigResource::all_brokers());
-        let own = dynamic(ConfigResource::broker(self.broker.node_id()));
-        let (layers, refused) = self.broker.layers().with_dynamic(&cluster, &own);
+        let own = dynamic(ConfigResource::broker(self.replicas.node().node_id()));
+        let (layers, refused) = self.replicas.node().layers().with_dynamic(&cluster, &own);
         for error in refused {
             tracing::warn!("ignoring a broker setting from the metadata log: {error}");
         }
         match BrokerConfig::new(&layers) {
             Ok(config) => {
-                self.broker.throttles().follow(&config);
-                self.broker.config.store(Arc::new(config));
+                self.replicas.throttles().follow(&config);
+                self.replicas.node().set_config(config);
             }
             Err(conflict) => tracing::warn!("ignoring the broker settings from the metadata log: {conflict}"),
         }
-        if let Some(tier) = &self.broker.tier {
-            tier.configure(klamm_config::RemoteConfig::new(&layers));
-        }
-        self.broker.layers.store(Arc::new(layers));
-        self.broker.security.transport.settings_changed();
-        offline_directories::cordon(&self.broker);
-        self.broker.fetchers().spread_anew(&self.broker);
-        self.broker.connections().look_again();
+
+        self.replicas.node().set_layers(layers);
+        self.dependents.settings_changed();
+        offline_directories::cordon(&self.replicas);
+        self.replicas.fetchers().spread_anew(&self.replicas);
     }
 
     fn configure<'p>(
@@ -161,8 +154,8 @@ impl MetadataPublisher {
     }
 
     fn settings_of(&self, image: &MetadataImage, topic: &str) -> Arc<PartitionSettings> {
-        let (layers, broker) = (self.broker.layers(), self.broker.config());
-        let (settings, refused) = PartitionSettings::stored(image, topic, &layers, &broker);
+        let (layers, config) = (self.replicas.node().layers(), self.replicas.node().config());
+        let (settings, refused) = PartitionSettings::stored(image, topic, &layers, &config);
         for error in refused {
             tracing::warn!("topic {topic}: ignoring a setting: {error}");
         }
@@ -176,10 +169,11 @@ impl MetadataPublisher {
     ) -> Vec<TopicPartition> {
         let mut gone = Vec::new();
         for (id, topic) in deleted {
-            hosted.remove(*id).iter().for_each(|partition| give_up(&self.broker, partition));
+            hosted.remove(*id).iter().for_each(|partition| give_up(&self.replicas, partition));
             // Those too whose folder could not be loaded.
-            let here =
-                topic.partitions().filter(|(_, state)| state.replicas.contains(&self.broker.node_id()));
+            let here = topic
+                .partitions()
+                .filter(|(_, state)| state.replicas.contains(&self.replicas.node().node_id()));
             gone.extend(here.map(|(index, _)| name_of(&topic.name, index)));
         }
         gone
@@ -192,14 +186,14 @@ impl MetadataPublisher {
         changed: &BTreeSet<TopicIdPartition>,
         hosted: &mut HostedTopics,
     ) -> Vec<TopicPartition> {
-        let node_id = self.broker.node_id();
+        let node_id = self.replicas.node().node_id();
         let elsewhere = with_topics(image, hosted, changed).filter_map(|(id, topic, local)| {
             (local.is_some() && !topic.partition(id.partition)?.replicas.contains(&node_id)).then_some(id)
         });
         let left = elsewhere.collect::<Vec<_>>().into_iter().filter_map(|id| {
             let partition = hosted.remove_partition(id.topic_id, id.partition)?;
-            give_up(&self.broker, &partition);
-            self.broker.coordinators().lost(partition.topic(), id.partition);
+            give_up(&self.replicas, &partition);
+            self.dependents.lost(partition.topic(), id.partition);
             Some(name_of(partition.topic(), id.partition))
         });
         left.collect()
@@ -216,14 +210,19 @@ impl MetadataPublisher {
         if wanted.is_empty() {
             return;
         }
-        let (dirs, clock) = (self.broker.log_dirs().clone(), self.broker.environment().clock.clone());
-        let opened =
-            self.broker.environment().blocking(move || open_all(&dirs, wanted, clock.now_ms())).await;
+        let (dirs, clock) =
+            (self.replicas.log_dirs().clone(), self.replicas.node().environment().clock.clone());
+        let opened = self
+            .replicas
+            .node()
+            .environment()
+            .blocking(move || open_all(&dirs, wanted, clock.now_ms()))
+            .await;
         let mut by_topic: BTreeMap<(Arc<str>, Uuid), Vec<Arc<Partition>>> = BTreeMap::new();
         for (wanted, replica) in opened.unwrap_or_default() {
             let Wanted { name, id, settings, .. } = wanted;
-            let environment = self.broker.environment().clone();
-            let dirs = self.broker.log_dirs().clone();
+            let environment = self.replicas.node().environment().clone();
+            let dirs = self.replicas.log_dirs().clone();
             let (topic_id, index) = (id.topic_id, id.partition);
             let partition =
                 Partition::new(name.clone(), topic_id, index, replica.log, settings, dirs, environment);
@@ -244,7 +243,7 @@ impl MetadataPublisher {
         let mut wanted = Vec::new();
         for (id, topic, _) in with_topics(image, hosted, changed).filter(|(_, _, local)| local.is_none()) {
             let Some(partition) = topic.partition(id.partition) else { continue };
-            let Some(directory) = partition.directory(self.broker.node_id()) else {
+            let Some(directory) = partition.directory(self.replicas.node().node_id()) else {
                 continue;
             };
             let settings =
@@ -264,8 +263,8 @@ impl MetadataPublisher {
         hosted: &HostedTopics,
     ) -> Vec<(Arc<Partition>, bool)> {
         let mut coordinating = Vec::new();
-        let own = image.cluster.broker(self.broker.node_id());
-        if own.is_none_or(|own| own.incarnation_id != self.broker.incarnation_id) {
+        let own = image.cluster.broker(self.replicas.node().node_id());
+        if own.is_none_or(|own| own.incarnation_id != self.replicas.node().incarnation_id()) {
             // What changes until it is registered again is caught up on then.
             self.is_registered = false;
             return coordinating;
@@ -276,26 +275,27 @@ impl MetadataPublisher {
         for (id, topic, local) in with_topics(image, hosted, all.as_ref().unwrap_or(changed)) {
             let (Some(local), Some(state)) = (local, topic.partition(id.partition)) else { continue };
             let had_lead = local.leadership().is_here;
-            let has_lead = state.leader == self.broker.node_id();
-            let followed = local.follow(self.broker.node_id(), state, &image.cluster);
+            let has_lead = state.leader == self.replicas.node().node_id();
+            let followed = local.follow(self.replicas.node().node_id(), state, &image.cluster);
             if let Some(proposal) = followed.proposal {
-                self.broker.isr_changes().propose(local.clone(), proposal);
+                self.replicas.isr_changes().propose(local.clone(), proposal);
             }
             expects_followers |= has_lead && (followed.is_new_epoch || state.is_reassigning());
             if has_lead || !state.has_leader() {
-                self.broker.fetchers().leave(key_of(local));
+                self.replicas.fetchers().leave(key_of(local));
             } else if followed.is_new_epoch {
-                self.broker.fetchers().follow(&self.broker, local.clone(), state.leader);
+                self.replicas.fetchers().follow(&self.replicas, local.clone(), state.leader);
             }
             // Who catches up may have passed over somebody else's lead.
             let is_led_anew = all.is_some() && has_lead && followed.is_new_epoch;
-            if (had_lead != has_lead || is_led_anew) && self.broker.coordinators().coordinates(local.topic())
-            {
+            if (had_lead != has_lead || is_led_anew) && is_internal(local.topic()) {
                 coordinating.push((local.clone(), has_lead));
             }
         }
         if expects_followers {
-            self.broker.parking.expect_new_partitions(self.broker.environment().clock.monotonic_ms());
+            self.replicas
+                .parking
+                .expect_new_partitions(self.replicas.node().environment().clock.monotonic_ms());
         }
         coordinating
     }
@@ -304,9 +304,10 @@ impl MetadataPublisher {
         if gone.is_empty() {
             return;
         }
-        let (dirs, clock) = (self.broker.log_dirs().clone(), self.broker.environment().clock.clone());
+        let (dirs, clock) =
+            (self.replicas.log_dirs().clone(), self.replicas.node().environment().clock.clone());
         let gone: BTreeSet<TopicPartition> = gone.into_iter().collect();
-        let removed = self.broker.environment().blocking(move || {
+        let removed = self.replicas.node().environment().blocking(move || {
             for error in dirs.delete_all(&gone, clock.now_ms()) {
                 tracing::error!("a partition cannot be set aside for deletion: {error}");
             }
@@ -344,8 +345,8 @@ fn tell_of_brokers(image: &MetadataImage, hosted: &HostedTopics, told: Option<&B
 }
 
 /// Nobody gets anything from a partition any more, and it follows nobody.
-pub(crate) fn give_up(broker: &Broker, partition: &Partition) {
-    broker.fetchers().leave(key_of(partition));
+pub(crate) fn give_up(replicas: &Replicas, partition: &Partition) {
+    replicas.fetchers().leave(key_of(partition));
     partition.retire();
 }
 
@@ -355,13 +356,13 @@ fn name_of(topic: &Arc<str>, partition: i32) -> TopicPartition {
 
 /// Sets replicas aside that the metadata does not have on this broker: their topics were deleted while it was
 /// down, or are those of another cluster. Nothing is removed.
-pub(crate) fn set_strays_aside(broker: &Broker) {
-    let (dirs, image) = (broker.log_dirs(), broker.image());
+pub(crate) fn set_strays_aside(replicas: &Replicas) {
+    let (dirs, image) = (replicas.log_dirs(), replicas.node().image());
     for (name, replica) in dirs.replicas() {
         let topic = image.topics.by_name(&name.topic);
         let partition = topic.and_then(|topic| Some((topic.id, topic.partition(name.partition)?)));
         if partition.is_some_and(|(topic_id, partition)| {
-            partition.replicas.contains(&broker.node_id())
+            partition.replicas.contains(&replicas.node().node_id())
                 && is_of_topic(replica.topic_id, topic_id, partition.replicas.len() == 1)
         }) {
             continue;
@@ -369,11 +370,13 @@ pub(crate) fn set_strays_aside(broker: &Broker) {
         tracing::warn!(
             "{name}: the metadata has no such replica on this broker; renamed its folder to -stray"
         );
-        if let Err(error) = dirs.set_aside(&name, replica.topic_id, broker.environment().clock.now_ms()) {
-            broker.note_storage_error(&error);
+        if let Err(error) =
+            dirs.set_aside(&name, replica.topic_id, replicas.node().environment().clock.now_ms())
+        {
+            replicas.note_storage_error(&error);
         }
     }
-    dirs.rename_namesakes_to_stray(|_| true, broker.environment().clock.now_ms());
+    dirs.rename_namesakes_to_stray(|_| true, replicas.node().environment().clock.now_ms());
 }
 
 /// Opens or creates each; what fails is logged and left out, so that requests for it are refused.

@@ -20,9 +20,9 @@ use klamm_protocol::messages::AssignReplicasToDirsRequest;
 use klamm_protocol::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
 use parking_lot::Mutex;
 
-use crate::broker::Broker;
 use crate::environment::Place;
 use crate::limits::ASSIGNMENTS_PER_REQUEST_MAX;
+use crate::replicas::Replicas;
 use crate::replicas::apply_metadata::is_left_to_us;
 
 /// Between two attempts to tell the controller of directories.
@@ -34,13 +34,13 @@ pub(crate) struct DirectoryAssignments(Mutex<Option<BTreeSet<TopicIdPartition>>>
 
 impl DirectoryAssignments {
     /// True when nobody is telling the controller, and the caller must begin.
-    fn add(&self, replicas: BTreeSet<TopicIdPartition>) -> bool {
-        if replicas.is_empty() {
+    fn add(&self, ids: BTreeSet<TopicIdPartition>) -> bool {
+        if ids.is_empty() {
             return false;
         }
         let mut waiting = self.0.lock();
         let must_begin = waiting.is_none();
-        waiting.get_or_insert_default().extend(replicas);
+        waiting.get_or_insert_default().extend(ids);
         must_begin
     }
 
@@ -58,44 +58,46 @@ impl DirectoryAssignments {
 /// Tells the controller where these replicas are, as far as the metadata has them elsewhere. That may be
 /// because the choice was left to this broker, or because they were moved.
 pub(crate) fn report<'r>(
-    broker: &Arc<Broker>,
+    replicas: &Arc<Replicas>,
     image: &MetadataImage,
-    replicas: impl IntoIterator<Item = &'r TopicIdPartition>,
+    ids: impl IntoIterator<Item = &'r TopicIdPartition>,
 ) {
-    let is_elsewhere =
-        |id: &TopicIdPartition| untold_directory(image, broker.log_dirs(), broker.node_id(), *id).is_some();
-    let untold = replicas.into_iter().copied().filter(is_elsewhere).collect();
-    if !broker.directory_assignments.add(untold) {
+    let is_elsewhere = |id: &TopicIdPartition| {
+        untold_directory(image, replicas.log_dirs(), replicas.node().node_id(), *id).is_some()
+    };
+    let untold = ids.into_iter().copied().filter(is_elsewhere).collect();
+    if !replicas.directory_assignments.add(untold) {
         return;
     }
-    let broker = broker.clone();
-    broker.clone().environment().spawn(Place::Control, move || async move {
-        let mut stopping = broker.stopping();
+    let replicas = replicas.clone();
+    replicas.clone().node().environment().spawn(Place::Control, move || async move {
+        let mut stopping = replicas.node().stopping();
         tokio::select! {
             biased;
-            () = tell_all(&broker) => {}
+            () = tell_all(&replicas) => {}
             _ = stopping.wait_for(|stopping| *stopping) => {}
         }
     });
 }
 
 /// Until the controller has heard of all: a replica whose directory it takes for lost is never elected.
-async fn tell_all(broker: &Broker) {
-    while let Some(replicas) = broker.directory_assignments.take() {
-        let (image, dirs, broker_id) = (broker.image(), broker.log_dirs(), broker.node_id());
+async fn tell_all(replicas: &Replicas) {
+    while let Some(ids) = replicas.directory_assignments.take() {
+        let (image, dirs, broker_id) =
+            (replicas.node().image(), replicas.log_dirs(), replicas.node().node_id());
         let directory = |id: &TopicIdPartition| Some((*id, untold_directory(&image, dirs, broker_id, *id)?));
-        let directories = by_directory(replicas.iter().filter_map(directory));
-        if !directories.is_empty() && !is_told(broker, directories).await {
-            broker.directory_assignments.add(replicas);
+        let directories = by_directory(ids.iter().filter_map(directory));
+        if !directories.is_empty() && !is_told(replicas, directories).await {
+            replicas.directory_assignments.add(ids);
             tokio::time::sleep(TELL_AGAIN_AFTER).await;
         }
     }
 }
 
-async fn is_told(broker: &Broker, directories: Vec<DirectoryData>) -> bool {
-    let (broker_id, broker_epoch) = (broker.node_id(), broker.epoch());
+async fn is_told(replicas: &Replicas, directories: Vec<DirectoryData>) -> bool {
+    let (broker_id, broker_epoch) = (replicas.node().node_id(), replicas.node().epoch());
     let request = AssignReplicasToDirsRequest { broker_id, broker_epoch, directories };
-    match broker.ask_controller(request, broker.controller_timeout()).await {
+    match replicas.controller_client().ask_controller(request, replicas.node().controller_timeout()).await {
         Ok(response) if !response.error_code.is_error() => return true,
         Ok(response) => tracing::debug!("the directories of replicas are refused: {}", response.error_code),
         Err(error) => tracing::debug!("the directories of replicas could not be told: {error}"),
@@ -147,9 +149,9 @@ fn is_lost(dirs: &LogDirs, directory: Uuid) -> bool {
     directory == directory_id::LOST || !directory_id::is_reserved(directory) && is_left_to_us(dirs, directory)
 }
 
-fn by_directory(replicas: impl Iterator<Item = (TopicIdPartition, Uuid)>) -> Vec<DirectoryData> {
+fn by_directory(ids: impl Iterator<Item = (TopicIdPartition, Uuid)>) -> Vec<DirectoryData> {
     let mut directories: BTreeMap<Uuid, BTreeMap<Uuid, Vec<PartitionData>>> = BTreeMap::new();
-    for (id, directory) in replicas {
+    for (id, directory) in ids {
         let partition = PartitionData { partition_index: id.partition };
         directories.entry(directory).or_default().entry(id.topic_id).or_default().push(partition);
     }
@@ -214,15 +216,15 @@ mod tests {
     #[test]
     fn one_teller_takes_all_that_wait_and_what_comes_meanwhile() {
         let untold = DirectoryAssignments::default();
-        let replicas = |partitions: &[i32]| -> BTreeSet<_> {
+        let ids = |partitions: &[i32]| -> BTreeSet<_> {
             partitions.iter().map(|&partition| TopicIdPartition { partition, ..ID }).collect()
         };
-        assert!(!untold.add(replicas(&[])));
-        assert!(untold.add(replicas(&[1, 2])));
-        assert_eq!(untold.take(), Some(replicas(&[1, 2])));
-        assert!(!untold.add(replicas(&[2])), "it was moved while it was told");
-        assert_eq!([untold.take(), untold.take()], [Some(replicas(&[2])), None]);
-        assert!(untold.add(replicas(&[3])), "the teller has gone");
+        assert!(!untold.add(ids(&[])));
+        assert!(untold.add(ids(&[1, 2])));
+        assert_eq!(untold.take(), Some(ids(&[1, 2])));
+        assert!(!untold.add(ids(&[2])), "it was moved while it was told");
+        assert_eq!([untold.take(), untold.take()], [Some(ids(&[2])), None]);
+        assert!(untold.add(ids(&[3])), "the teller has gone");
     }
 
     #[test]

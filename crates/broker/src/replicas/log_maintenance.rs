@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use klamm_log::{Cleanable, CompactionError, LogDirs};
 
-use crate::broker::Broker;
 use crate::environment::Place;
+use crate::replicas::Replicas;
 use crate::replicas::partition::Partition;
 
 /// How often files whose deletion is due are looked for, and segments that are due for a flush by time.
@@ -21,15 +21,15 @@ const UNUSED_FILES_MS: i64 = 30_000;
 /// A task: how long to wait for the next one, and what it does.
 struct PeriodicTask {
     name: &'static str,
-    interval_ms: fn(&Broker) -> i64,
-    first_delay_ms: fn(&Broker) -> i64,
+    interval_ms: fn(&Replicas) -> i64,
+    first_delay_ms: fn(&Replicas) -> i64,
     work: fn(&MaintenanceContext),
 }
 
 /// What is looked after.
 #[derive(Clone)]
 struct MaintenanceContext {
-    broker: Arc<Broker>,
+    replicas: Arc<Replicas>,
     /// Where the metadata log has a directory of its own.
     metadata_dirs: Option<Arc<LogDirs>>,
 }
@@ -37,32 +37,34 @@ struct MaintenanceContext {
 const TASKS: &[PeriodicTask] = &[
     PeriodicTask {
         name: "retention",
-        interval_ms: |broker| broker.config().log_retention_check_interval_ms,
-        first_delay_ms: |broker| broker.config().log_initial_task_delay_ms,
+        interval_ms: |replicas| replicas.node().config().log_retention_check_interval_ms,
+        first_delay_ms: |replicas| replicas.node().config().log_initial_task_delay_ms,
         work: delete_old_segments,
     },
     PeriodicTask {
         name: "compaction",
-        interval_ms: |broker| broker.config().log_cleaner_backoff_ms,
-        first_delay_ms: |broker| broker.config().log_cleaner_backoff_ms,
+        interval_ms: |replicas| replicas.node().config().log_cleaner_backoff_ms,
+        first_delay_ms: |replicas| replicas.node().config().log_cleaner_backoff_ms,
         work: compact,
     },
     PeriodicTask {
         name: "checkpoint of recovery points and log starts",
         interval_ms: checkpoint_interval_ms,
-        first_delay_ms: |broker| broker.config().log_initial_task_delay_ms,
+        first_delay_ms: |replicas| replicas.node().config().log_initial_task_delay_ms,
         work: checkpoint_offsets,
     },
     PeriodicTask {
         name: "high watermark checkpoint",
-        interval_ms: |broker| broker.config().replica_high_watermark_checkpoint_interval_ms,
-        first_delay_ms: |broker| broker.config().replica_high_watermark_checkpoint_interval_ms,
+        interval_ms: |replicas| replicas.node().config().replica_high_watermark_checkpoint_interval_ms,
+        first_delay_ms: |replicas| replicas.node().config().replica_high_watermark_checkpoint_interval_ms,
         work: checkpoint_high_watermarks,
     },
     PeriodicTask {
         name: "producer expiration",
-        interval_ms: |broker| i64::from(broker.config().producer_id_expiration_check_interval_ms),
-        first_delay_ms: |broker| i64::from(broker.config().producer_id_expiration_check_interval_ms),
+        interval_ms: |replicas| i64::from(replicas.node().config().producer_id_expiration_check_interval_ms),
+        first_delay_ms: |replicas| {
+            i64::from(replicas.node().config().producer_id_expiration_check_interval_ms)
+        },
         work: forget_producers,
     },
     PeriodicTask {
@@ -86,29 +88,29 @@ const TASKS: &[PeriodicTask] = &[
 ];
 
 /// Starts all tasks.
-pub(crate) fn start(broker: &Arc<Broker>, metadata_dirs: Option<Arc<LogDirs>>) {
+pub(crate) fn start(replicas: &Arc<Replicas>, metadata_dirs: Option<Arc<LogDirs>>) {
     for task in TASKS {
-        let context = MaintenanceContext { broker: broker.clone(), metadata_dirs: metadata_dirs.clone() };
-        broker.environment().spawn(Place::Control, move || run(context, task));
+        let context = MaintenanceContext { replicas: replicas.clone(), metadata_dirs: metadata_dirs.clone() };
+        replicas.node().environment().spawn(Place::Control, move || run(context, task));
     }
 }
 
 async fn run(context: MaintenanceContext, task: &'static PeriodicTask) {
-    let broker = context.broker.clone();
-    let mut wait_ms = (task.first_delay_ms)(&broker);
+    let replicas = context.replicas.clone();
+    let mut wait_ms = (task.first_delay_ms)(&replicas);
     loop {
         tokio::time::sleep(Duration::from_millis(wait_ms.max(1) as u64)).await;
         let context = context.clone();
-        if broker.environment().blocking(move || (task.work)(&context)).await.is_err() {
+        if replicas.node().environment().blocking(move || (task.work)(&context)).await.is_err() {
             return tracing::debug!("no more {}: the broker is stopping", task.name);
         }
-        wait_ms = (task.interval_ms)(&broker);
+        wait_ms = (task.interval_ms)(&replicas);
     }
 }
 
 /// Recovery points and log starts are written together, as often as the more frequent of the two is wanted.
-fn checkpoint_interval_ms(broker: &Broker) -> i64 {
-    let config = broker.config();
+fn checkpoint_interval_ms(replicas: &Replicas) -> i64 {
+    let config = replicas.node().config();
     let (recovery_points, log_starts) = (
         config.log_flush_offset_checkpoint_interval_ms,
         config.log_flush_start_offset_checkpoint_interval_ms,
@@ -116,9 +118,9 @@ fn checkpoint_interval_ms(broker: &Broker) -> i64 {
     i64::from(recovery_points.min(log_starts))
 }
 
-fn delete_old_segments(MaintenanceContext { broker, .. }: &MaintenanceContext) {
-    let now_ms = broker.environment().clock.now_ms();
-    for partition in broker.hosted().partitions() {
+fn delete_old_segments(MaintenanceContext { replicas, .. }: &MaintenanceContext) {
+    let now_ms = replicas.node().environment().clock.now_ms();
+    for partition in replicas.hosted().partitions() {
         match partition.log().delete_old_segments(now_ms) {
             Ok(deleted) if deleted.count > 0 => tracing::info!(
                 "{}-{}: {} old segments of {} bytes deleted, the log begins at {} now",
@@ -129,30 +131,30 @@ fn delete_old_segments(MaintenanceContext { broker, .. }: &MaintenanceContext) {
                 deleted.log_start_offset,
             ),
             Ok(_) => {}
-            Err(error) => broker.note_storage_error(&error),
+            Err(error) => replicas.note_storage_error(&error),
         }
     }
 }
 
 /// Compacts partition after partition, the one with the most to gain first, until none is due.
-fn compact(MaintenanceContext { broker, .. }: &MaintenanceContext) {
-    if !broker.config().log_cleaner_enable {
+fn compact(MaintenanceContext { replicas, .. }: &MaintenanceContext) {
+    if !replicas.node().config().log_cleaner_enable {
         return;
     }
-    let now_ms = broker.environment().clock.now_ms();
-    let mut due: Vec<_> = broker
+    let now_ms = replicas.node().environment().clock.now_ms();
+    let mut due: Vec<_> = replicas
         .hosted()
         .partitions_of_topics(|partition| partition.log().config().compact)
-        .filter_map(|partition| due_compaction(broker, partition, now_ms))
+        .filter_map(|partition| due_compaction(replicas, partition, now_ms))
         .collect();
     due.sort_by(|(_, one), (_, other)| other.dirty_ratio().total_cmp(&one.dirty_ratio()));
     for (partition, cleanable) in due {
-        compact_partition(broker, &partition, &cleanable);
+        compact_partition(replicas, &partition, &cleanable);
     }
 }
 
 fn due_compaction(
-    broker: &Broker,
+    replicas: &Replicas,
     partition: &Arc<Partition>,
     now_ms: i64,
 ) -> Option<(Arc<Partition>, Cleanable)> {
@@ -165,20 +167,20 @@ fn due_compaction(
         Ok(cleanable) => {
             // A tombstone that is not copied yet must not go as long as what it deletes is in the copy.
             let is_due = cleanable.is_due(config.min_cleanable_dirty_ratio)
-                && broker.log_dirs().move_of(&partition.name()).is_none();
+                && replicas.log_dirs().move_of(&partition.name()).is_none();
             is_due.then(|| (partition.clone(), cleanable))
         }
         Err(error) => {
-            broker.note_storage_error(&error);
+            replicas.note_storage_error(&error);
             None
         }
     }
 }
 
-fn compact_partition(broker: &Broker, partition: &Partition, cleanable: &Cleanable) {
+fn compact_partition(replicas: &Replicas, partition: &Partition, cleanable: &Cleanable) {
     let (topic, index) = (partition.topic(), partition.index());
-    let map_bytes = broker.config().log_cleaner_dedupe_buffer_size.max(0) as u64;
-    let now_ms = broker.environment().clock.now_ms();
+    let map_bytes = replicas.node().config().log_cleaner_dedupe_buffer_size.max(0) as u64;
+    let now_ms = replicas.node().environment().clock.now_ms();
     match partition.log().compact(cleanable, map_bytes, now_ms) {
         Ok(compacted) => {
             tracing::info!(
@@ -188,11 +190,11 @@ fn compact_partition(broker: &Broker, partition: &Partition, cleanable: &Cleanab
                 compacted.bytes_after,
                 compacted.end_offset,
             );
-            if let Err(error) = broker.log_dirs().checkpoint_compaction() {
-                broker.note_storage_error(&error);
+            if let Err(error) = replicas.log_dirs().checkpoint_compaction() {
+                replicas.note_storage_error(&error);
             }
         }
-        Err(CompactionError::Storage(error)) => broker.note_storage_error(&error),
+        Err(CompactionError::Storage(error)) => replicas.note_storage_error(&error),
         Err(CompactionError::Interrupted) => tracing::debug!("{topic}-{index} is compacted another time"),
         Err(error) => {
             tracing::error!("{topic}-{index} cannot be compacted, and is left as it is: {error}");
@@ -200,45 +202,45 @@ fn compact_partition(broker: &Broker, partition: &Partition, cleanable: &Cleanab
     }
 }
 
-fn checkpoint_offsets(MaintenanceContext { broker, metadata_dirs }: &MaintenanceContext) {
-    if let Err(error) = broker.log_dirs().checkpoint_offsets() {
-        broker.note_storage_error(&error);
+fn checkpoint_offsets(MaintenanceContext { replicas, metadata_dirs }: &MaintenanceContext) {
+    if let Err(error) = replicas.log_dirs().checkpoint_offsets() {
+        replicas.note_storage_error(&error);
     }
     if let Some(Err(error)) = metadata_dirs.as_ref().map(|dirs| dirs.checkpoint_offsets()) {
         tracing::error!("{error}");
     }
 }
 
-fn checkpoint_high_watermarks(MaintenanceContext { broker, .. }: &MaintenanceContext) {
-    if let Err(error) = broker.log_dirs().checkpoint_high_watermarks() {
-        broker.note_storage_error(&error);
+fn checkpoint_high_watermarks(MaintenanceContext { replicas, .. }: &MaintenanceContext) {
+    if let Err(error) = replicas.log_dirs().checkpoint_high_watermarks() {
+        replicas.note_storage_error(&error);
     }
 }
 
-fn sync_new_folders(MaintenanceContext { broker, .. }: &MaintenanceContext) {
-    if let Err(error) = broker.log_dirs().sync_new_folders() {
+fn sync_new_folders(MaintenanceContext { replicas, .. }: &MaintenanceContext) {
+    if let Err(error) = replicas.log_dirs().sync_new_folders() {
         tracing::warn!("{error}; new partitions are synced one by one. Check the disk");
     }
 }
 
-fn close_unused_files(MaintenanceContext { broker, metadata_dirs }: &MaintenanceContext) {
-    broker.log_dirs().close_unused_files();
+fn close_unused_files(MaintenanceContext { replicas, metadata_dirs }: &MaintenanceContext) {
+    replicas.log_dirs().close_unused_files();
     if let Some(dirs) = metadata_dirs {
         dirs.close_unused_files();
     }
 }
 
-fn forget_producers(MaintenanceContext { broker, .. }: &MaintenanceContext) {
-    let now_ms = broker.environment().clock.now_ms();
-    broker.hosted().partitions().for_each(|partition| partition.log().remove_expired_producers(now_ms));
+fn forget_producers(MaintenanceContext { replicas, .. }: &MaintenanceContext) {
+    let now_ms = replicas.node().environment().clock.now_ms();
+    replicas.hosted().partitions().for_each(|partition| partition.log().remove_expired_producers(now_ms));
 }
 
-fn delete_files(MaintenanceContext { broker, .. }: &MaintenanceContext) {
-    let now_ms = broker.environment().clock.now_ms();
-    if let Err(error) = broker.log_dirs().remove_deleted(now_ms) {
-        broker.note_storage_error(&error);
+fn delete_files(MaintenanceContext { replicas, .. }: &MaintenanceContext) {
+    let now_ms = replicas.node().environment().clock.now_ms();
+    if let Err(error) = replicas.log_dirs().remove_deleted(now_ms) {
+        replicas.note_storage_error(&error);
     }
-    for partition in broker.hosted().partitions_of_topics(Partition::flushes_by_time) {
-        partition.flush_if_due(broker.environment().clock.monotonic_ms());
+    for partition in replicas.hosted().partitions_of_topics(Partition::flushes_by_time) {
+        partition.flush_if_due(replicas.node().environment().clock.monotonic_ms());
     }
 }

@@ -2,10 +2,163 @@
 
 pub(crate) mod apply_metadata;
 pub(crate) mod directory_assignments;
+mod find_partition;
 pub(crate) mod log_maintenance;
 pub(crate) mod offline_directories;
 pub(crate) mod partition;
 pub(crate) mod replica_move;
 pub(crate) mod replication;
-pub(crate) mod share;
 pub(crate) mod throttles;
+pub(crate) mod traffic;
+
+use std::sync::Arc;
+
+use arc_swap::{ArcSwap, Guard};
+use klamm_log::LogDirs;
+use klamm_metadata::{MetadataDelta, MetadataImage};
+use klamm_replica::{FetchSessions, Position};
+use parking_lot::{Mutex, MutexGuard};
+
+use self::directory_assignments::DirectoryAssignments;
+use self::offline_directories::OfflineDirectories;
+use self::partition::{HostedTopics, Partition};
+use self::replica_move::Moves;
+use self::replication::{Fetchers, IsrChanges, Parking};
+use self::throttles::Throttles;
+use crate::controller::ControllerClient;
+use crate::node::Node;
+use crate::peers::Peers;
+
+/// The replicas of a broker.
+pub(crate) struct Replicas {
+    node: Arc<Node>,
+    controller_client: Arc<ControllerClient>,
+    peers: Peers,
+    hosted: ArcSwap<HostedTopics>,
+    /// Held while the replicas are made to follow a new image.
+    following: tokio::sync::Mutex<()>,
+    log_dirs: Arc<LogDirs>,
+    fetch_sessions: Mutex<FetchSessions>,
+    parking: Parking,
+    moves: Moves,
+    directory_assignments: DirectoryAssignments,
+    isr_changes: IsrChanges,
+    fetchers: Fetchers,
+    throttles: Throttles,
+    offline_directories: OfflineDirectories,
+    start_from_tier: Option<StartFromTier>,
+}
+
+/// Starts a follower behind a remote segment, when the offset that it asked for has left the leader's disk.
+pub(crate) type StartFromTier = Box<dyn Fn(&Arc<Replicas>, Arc<Partition>, Position) + Send + Sync>;
+
+/// The parts of a broker above its replicas, which follow the metadata in step with them.
+pub(crate) trait Dependents: Send + Sync {
+    /// The node has new settings.
+    fn settings_changed(&self);
+
+    /// Requests are about to be answered from this image.
+    fn image_is_coming(&self, image: &Arc<MetadataImage>);
+
+    /// Requests are answered from this image now. Called before [`Dependents::led`].
+    fn image_is_published(&self, image: &Arc<MetadataImage>, delta: &MetadataDelta);
+
+    /// This broker has begun to lead a partition of an internal topic.
+    fn led(&self, partition: &Arc<Partition>);
+
+    /// This broker does not lead a partition, if it ever did.
+    fn lost(&self, topic: &str, index: i32);
+}
+
+impl Replicas {
+    /// Returns no replicas yet: they come with the metadata.
+    pub(crate) fn new(
+        controller_client: Arc<ControllerClient>,
+        peers: Peers,
+        log_dirs: Arc<LogDirs>,
+        start_from_tier: Option<StartFromTier>,
+    ) -> Self {
+        let node = controller_client.node().clone();
+        let config = node.config();
+        let sessions_max = config.max_incremental_fetch_session_cache_slots.max(0) as usize;
+        Self {
+            node,
+            controller_client,
+            peers,
+            hosted: ArcSwap::default(),
+            following: tokio::sync::Mutex::default(),
+            log_dirs,
+            fetch_sessions: Mutex::new(FetchSessions::new(sessions_max)),
+            parking: Parking::default(),
+            moves: Moves::default(),
+            directory_assignments: DirectoryAssignments::default(),
+            isr_changes: IsrChanges::default(),
+            fetchers: Fetchers::default(),
+            throttles: Throttles::new(&config),
+            offline_directories: OfflineDirectories::default(),
+            start_from_tier,
+        }
+    }
+
+    pub(crate) fn node(&self) -> &Arc<Node> {
+        &self.node
+    }
+
+    pub(crate) fn controller_client(&self) -> &Arc<ControllerClient> {
+        &self.controller_client
+    }
+
+    /// Connections to the inter-broker listener of other nodes.
+    pub(crate) fn peers(&self) -> &Peers {
+        &self.peers
+    }
+
+    /// The partitions that are here.
+    pub(crate) fn hosted(&self) -> Guard<Arc<HostedTopics>> {
+        self.hosted.load()
+    }
+
+    /// Keeps new images out while the guard lives, so that nobody compares the folders that an image brings
+    /// with the image before it.
+    pub(crate) async fn hold_metadata(&self) -> tokio::sync::MutexGuard<'_, ()> {
+        self.following.lock().await
+    }
+
+    pub(crate) fn log_dirs(&self) -> &Arc<LogDirs> {
+        &self.log_dirs
+    }
+
+    pub(crate) fn fetch_sessions(&self) -> MutexGuard<'_, FetchSessions> {
+        self.fetch_sessions.lock()
+    }
+
+    pub(crate) fn parking(&self) -> &Parking {
+        &self.parking
+    }
+
+    /// In-sync replicas on their way to the controller.
+    pub(crate) fn isr_changes(&self) -> &IsrChanges {
+        &self.isr_changes
+    }
+
+    /// Bounds on what is replicated.
+    pub(crate) fn throttles(&self) -> &Throttles {
+        &self.throttles
+    }
+
+    /// What fetches from the leaders of partitions that are followed here.
+    fn fetchers(&self) -> &Fetchers {
+        &self.fetchers
+    }
+
+    pub(crate) fn offline_directories(&self) -> &OfflineDirectories {
+        &self.offline_directories
+    }
+
+    /// Reports what the disk refused outside of a request. A directory whose disk is broken goes offline by
+    /// it.
+    pub(crate) fn note_storage_error(&self, error: &klamm_log::StorageError) {
+        tracing::error!("{error}");
+        self.log_dirs.note_error(error);
+    }
+}

@@ -15,10 +15,9 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Duration, Instant};
 
-use crate::broker::Broker;
 use crate::environment::Place;
-use crate::replicas::apply_metadata;
 use crate::replicas::partition::HostedTopics;
+use crate::replicas::{Dependents, Replicas, apply_metadata};
 
 /// The entry of `cordoned.log.dirs` that stands for all directories.
 const ALL: &str = "*";
@@ -59,29 +58,29 @@ impl OfflineDirectories {
 }
 
 /// Takes the replicas of every directory that goes offline from now on out of service.
-pub(crate) fn watch(broker: &Arc<Broker>) {
-    let told = Arc::downgrade(broker);
-    broker.log_dirs().tell_failures(move || {
-        if let Some(broker) = told.upgrade() {
-            broker.offline_directories.failed.notify_one();
+pub(crate) fn watch(replicas: &Arc<Replicas>, dependents: Arc<dyn Dependents>) {
+    let told = Arc::downgrade(replicas);
+    replicas.log_dirs().tell_failures(move || {
+        if let Some(replicas) = told.upgrade() {
+            replicas.offline_directories.failed.notify_one();
         }
     });
-    let broker = broker.clone();
-    broker.clone().environment().spawn(Place::Control, move || async move {
+    let replicas = replicas.clone();
+    replicas.clone().node().environment().spawn(Place::Control, move || async move {
         loop {
-            broker.offline_directories.failed.notified().await;
-            let mut hosted = HostedTopics::clone(&broker.hosted());
-            leave_replicas(&broker, &mut hosted);
-            broker.hosted.store(Arc::new(hosted));
-            broker.heartbeat_due.notify_one();
+            replicas.offline_directories.failed.notified().await;
+            let mut hosted = HostedTopics::clone(&replicas.hosted());
+            leave_replicas(&replicas, &*dependents, &mut hosted);
+            replicas.hosted.store(Arc::new(hosted));
+            replicas.node().heartbeat_soon();
         }
     });
 }
 
 /// Gives up the replicas that are in directories which are offline. Whoever replaces the partitions that are
 /// here calls this at the last moment, on the control thread, so that a failure meanwhile is not undone.
-pub(crate) fn leave_replicas(broker: &Broker, hosted: &mut HostedTopics) {
-    let dirs = broker.log_dirs();
+pub(crate) fn leave_replicas(replicas: &Replicas, dependents: &dyn Dependents, hosted: &mut HostedTopics) {
+    let dirs = replicas.log_dirs();
     if dirs.directories().iter().all(|directory| directory.is_online()) {
         return;
     }
@@ -89,8 +88,8 @@ pub(crate) fn leave_replicas(broker: &Broker, hosted: &mut HostedTopics) {
         hosted.partitions().filter(|partition| dirs.is_offline(&partition.log().dir())).cloned().collect();
     for partition in &lost {
         hosted.remove_partition(partition.topic_id(), partition.index());
-        apply_metadata::give_up(broker, partition);
-        broker.coordinators().lost(partition.topic(), partition.index());
+        apply_metadata::give_up(replicas, partition);
+        dependents.lost(partition.topic(), partition.index());
     }
     if !lost.is_empty() {
         tracing::error!(
@@ -101,47 +100,47 @@ pub(crate) fn leave_replicas(broker: &Broker, hosted: &mut HostedTopics) {
 }
 
 /// The directories that are offline, as far as their ids are known.
-pub(crate) fn offline(broker: &Broker) -> Vec<Uuid> {
-    let offline = broker.log_dirs().directories().iter().filter(|directory| !directory.is_online());
+pub(crate) fn offline(replicas: &Replicas) -> Vec<Uuid> {
+    let offline = replicas.log_dirs().directories().iter().filter(|directory| !directory.is_online());
     offline.filter_map(|directory| directory.id()).collect()
 }
 
 /// All directories, as far as their ids are known. Those offline are among them: a heartbeat tells of their
 /// failure, and only of what is registered does the controller take note.
-pub(crate) fn known(broker: &Broker) -> Vec<Uuid> {
-    broker.log_dirs().directories().iter().filter_map(|directory| directory.id()).collect()
+pub(crate) fn known(replicas: &Replicas) -> Vec<Uuid> {
+    replicas.log_dirs().directories().iter().filter_map(|directory| directory.id()).collect()
 }
 
 /// The directories that get no new replicas, where the cluster's metadata has room for them.
-pub(crate) fn cordoned(broker: &Broker) -> Option<Vec<Uuid>> {
-    let dirs = broker.log_dirs();
+pub(crate) fn cordoned(replicas: &Replicas) -> Option<Vec<Uuid>> {
+    let dirs = replicas.log_dirs();
     let cordoned = dirs.directories().iter().filter(|directory| dirs.is_cordoned(directory));
-    let is_supported = broker.image().metadata_version().supports_cordoned_log_dirs();
+    let is_supported = replicas.node().image().metadata_version().supports_cordoned_log_dirs();
     is_supported.then(|| cordoned.filter_map(|directory| directory.id()).collect())
 }
 
 /// Cordons the directories that the settings name, and no others; the controller is told.
-pub(crate) fn cordon(broker: &Broker) {
-    let config = broker.config();
-    let all = || broker.log_dirs().directories().iter().map(|directory| directory.path().to_owned());
+pub(crate) fn cordon(replicas: &Replicas) {
+    let config = replicas.node().config();
+    let all = || replicas.log_dirs().directories().iter().map(|directory| directory.path().to_owned());
     let paths = match config.cordoned_log_dirs.iter().any(|path| path == ALL) {
         true => all().collect(),
         false => config.cordoned_log_dirs.iter().map(PathBuf::from).collect(),
     };
-    if broker.log_dirs().set_cordoned(paths) {
-        broker.heartbeat_due.notify_one();
+    if replicas.log_dirs().set_cordoned(paths) {
+        replicas.node().heartbeat_soon();
     }
 }
 
 /// Why the broker cannot go on with the directories that are left, if that is so.
-pub(crate) fn reason_to_stop(broker: &Broker) -> Option<String> {
-    let directories = broker.log_dirs().directories();
+pub(crate) fn reason_to_stop(replicas: &Replicas) -> Option<String> {
+    let directories = replicas.log_dirs().directories();
     if let Some(errors) = directories.iter().map(|directory| directory.error()).collect::<Option<Vec<_>>>() {
         return Some(format!("all log directories are offline: {}", errors.first()?));
     }
-    let limit = Duration::from_millis(broker.config().log_dir_failure_timeout_ms.max(0) as u64);
-    let waiting = broker.offline_directories.unreported(&offline(broker), Instant::now());
-    (broker.roles.broker && waiting >= limit).then(|| {
+    let limit = Duration::from_millis(replicas.node().config().log_dir_failure_timeout_ms.max(0) as u64);
+    let waiting = replicas.offline_directories.unreported(&offline(replicas), Instant::now());
+    (replicas.node().roles().broker && waiting >= limit).then(|| {
         format!("no controller has heard for {} ms that a log directory is offline", waiting.as_millis())
     })
 }

@@ -12,10 +12,9 @@ use klamm_metadata::TopicIdPartition;
 use klamm_protocol::Uuid;
 use parking_lot::Mutex;
 
-use crate::broker::Broker;
 use crate::environment::Place;
-use crate::replicas::directory_assignments;
 use crate::replicas::partition::Partition;
+use crate::replicas::{Replicas, directory_assignments};
 
 /// How often it is looked whether the bound on moves has changed.
 const BOUND_LOOK_MS: i64 = 1000;
@@ -52,56 +51,56 @@ impl<T> Moves<T> {
 }
 
 /// Moves a replica whose move the log directories know of, when its turn comes.
-pub(crate) fn start(broker: &Arc<Broker>, partition: Arc<Partition>, target: Uuid) {
+pub(crate) fn start(replicas: &Arc<Replicas>, partition: Arc<Partition>, target: Uuid) {
     tracing::info!("{} moves to log directory {target}", partition.name());
-    if broker.moves.add(partition) {
-        let broker = broker.clone();
-        broker.clone().environment().spawn(Place::Control, move || run(broker));
+    if replicas.moves.add(partition) {
+        let replicas = replicas.clone();
+        replicas.clone().node().environment().spawn(Place::Control, move || run(replicas));
     }
 }
 
 /// Goes on with the moves that the last stop interrupted.
-pub(crate) fn resume(broker: &Arc<Broker>) {
-    let (dirs, now_ms) = (broker.log_dirs(), broker.environment().clock.now_ms());
+pub(crate) fn resume(replicas: &Arc<Replicas>) {
+    let (dirs, now_ms) = (replicas.log_dirs(), replicas.node().environment().clock.now_ms());
     for (name, future) in dirs.futures() {
-        let hosted = broker.hosted();
+        let hosted = replicas.hosted();
         let current = hosted.partition(&name.topic, name.partition);
         let same_topic = |id| current.filter(|current| id == Some(current.topic_id()));
         match (same_topic(future.topic_id), future.directory.id()) {
-            (Some(partition), Some(target)) => start(broker, partition.clone(), target),
+            (Some(partition), Some(target)) => start(replicas, partition.clone(), target),
             _ => {
                 tracing::info!("cancelled the move of {name}: the replica is no longer on this broker");
                 if let Err(error) = dirs.cancel_move(&name, now_ms) {
-                    broker.note_storage_error(&error);
+                    replicas.note_storage_error(&error);
                 }
             }
         }
     }
 }
 
-async fn run(broker: Arc<Broker>) {
-    while let Some(partition) = broker.moves.next() {
-        move_one(&broker, partition).await;
+async fn run(replicas: Arc<Replicas>) {
+    while let Some(partition) = replicas.moves.next() {
+        move_one(&replicas, partition).await;
     }
 }
 
 /// Copies until nothing is missing, lets the copy take the log's place and tells the controller.
-async fn move_one(broker: &Arc<Broker>, partition: Arc<Partition>) {
+async fn move_one(replicas: &Arc<Replicas>, partition: Arc<Partition>) {
     let name = partition.name();
     loop {
-        wait_for_bound(broker).await;
-        let (worker, moving) = (broker.clone(), partition.clone());
-        match broker.environment().blocking(move || step(&worker, &moving)).await {
+        wait_for_bound(replicas).await;
+        let (worker, moving) = (replicas.clone(), partition.clone());
+        match replicas.node().environment().blocking(move || step(&worker, &moving)).await {
             Ok(Ok(None)) => {}
             Ok(Ok(Some(target))) => {
                 tracing::info!("{name} was moved to log directory {target}");
                 let id = TopicIdPartition { topic_id: partition.topic_id(), partition: partition.index() };
-                return directory_assignments::report(broker, &broker.image(), [&id]);
+                return directory_assignments::report(replicas, &replicas.node().image(), [&id]);
             }
             Ok(Err(MoveError::NoReplica(_))) => return tracing::info!("cancelled the move of {name}"),
             Ok(Err(error)) => {
                 if let MoveError::Storage(error) = &error {
-                    broker.log_dirs().note_error(error);
+                    replicas.log_dirs().note_error(error);
                 }
                 return tracing::error!("{name} cannot be moved: {error}");
             }
@@ -111,9 +110,9 @@ async fn move_one(broker: &Arc<Broker>, partition: Arc<Partition>) {
 }
 
 /// Waits until as little was moved of late as settings allow. They may change meanwhile.
-async fn wait_for_bound(broker: &Broker) {
-    let clock = &broker.environment().clock;
-    while let Some(due_ms) = broker.throttles().moves.due_ms(clock.monotonic_ms()) {
+async fn wait_for_bound(replicas: &Replicas) {
+    let clock = &replicas.node().environment().clock;
+    while let Some(due_ms) = replicas.throttles().moves.due_ms(clock.monotonic_ms()) {
         let wait_ms = (due_ms - clock.monotonic_ms()).clamp(1, BOUND_LOOK_MS);
         tokio::time::sleep(Duration::from_millis(wait_ms as u64)).await;
     }
@@ -121,20 +120,20 @@ async fn wait_for_bound(broker: &Broker) {
 
 /// One step; the new directory when it was the last. The partition gets the copy at once: until then it takes
 /// no appends.
-fn step(broker: &Broker, partition: &Partition) -> Result<Option<Uuid>, MoveError> {
-    let (dirs, now_ms) = (broker.log_dirs(), broker.environment().clock.now_ms());
-    let bound = &broker.throttles().moves;
+fn step(replicas: &Replicas, partition: &Partition) -> Result<Option<Uuid>, MoveError> {
+    let (dirs, now_ms) = (replicas.log_dirs(), replicas.node().environment().clock.now_ms());
+    let bound = &replicas.throttles().moves;
     let allowed =
         bound.bytes_per_second().map_or(STEP_BYTES, |bytes| bytes.clamp(1, STEP_BYTES as u64) as usize);
     let moving = move_of(dirs, partition)?;
     let copied = dirs.copy_step(&moving, allowed, now_ms).and_then(|copied| {
-        bound.record(copied.bytes, broker.environment().clock.monotonic_ms());
+        bound.record(copied.bytes, replicas.node().environment().clock.monotonic_ms());
         copied.is_caught_up.then(|| dirs.finish_move(&moving, now_ms)).transpose()
     });
     // Until a move is over the log is not compacted, so one that failed must not stay.
     let moved = copied.inspect_err(|_| {
         if let Err(error) = dirs.give_up_move(&moving, now_ms) {
-            broker.note_storage_error(&error);
+            replicas.note_storage_error(&error);
         }
     })?;
     Ok(moved.and_then(|moved| {

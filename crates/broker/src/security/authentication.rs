@@ -14,11 +14,11 @@ use klamm_security::sasl::{Identity, Mechanism, Refusal, Server, Step};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use super::Security;
 use super::credentials::ListenerCredentials;
 use super::listener_security::ListenerSecurity;
-use crate::broker::Broker;
-use crate::connections::peer::Peer;
-use crate::connections::request::{HandlerResult, Outcome, RequestError, Response};
+use crate::response::{HandlerResult, Outcome, RequestError, Response};
+use crate::security::peer::Peer;
 
 /// The shortest time between two renewals of a session. The first renewal may come at once, as in Kafka.
 const RELOGIN_AFTER: Duration = Duration::from_secs(1);
@@ -85,8 +85,8 @@ impl Client {
 impl Session {
     /// The session of a connection that was just accepted. `principal` is who the client is by its
     /// certificate, or anonymous.
-    pub(crate) fn begin(security: Option<&ListenerSecurity>, principal: Principal) -> Self {
-        let needs_login = security.is_some_and(|security| security.protocol.has_sasl());
+    pub(crate) fn begin(listener: Option<&ListenerSecurity>, principal: Principal) -> Self {
+        let needs_login = listener.is_some_and(|listener| listener.protocol.has_sasl());
         let state = if needs_login { State::Closed } else { State::Open(Client::unauthenticated(principal)) };
         Self(Mutex::new(state))
     }
@@ -150,15 +150,15 @@ impl Session {
     /// Takes a message of the login; `None` where the client is not logging in.
     pub(crate) fn authenticate(
         &self,
-        broker: &Broker,
+        security: &Security,
         peer: &Peer,
         message: &[u8],
     ) -> Option<Result<LoginStep, String>> {
         let mut state = self.0.lock();
         let State::LoggingIn(login) = &mut *state else { return None };
-        let listener = &*broker.security.listener(&peer.listener)?;
-        let now_ms = broker.environment().clock.now_ms();
-        let credentials = ListenerCredentials { broker, listener };
+        let listener = &*security.listener(&peer.listener)?;
+        let now_ms = security.node().environment().clock.now_ms();
+        let credentials = ListenerCredentials { security, listener };
         let mechanism = login.mechanism;
         let step = match login.server.respond(message, &credentials, now_ms) {
             Ok(Step::Done(bytes, identity)) => {
@@ -232,12 +232,12 @@ impl Login {
 /// # Errors
 /// When the login fails: there is no other way to tell the client.
 pub(crate) fn answer_raw(
-    broker: &Arc<Broker>,
+    security: &Arc<Security>,
     peer: &Arc<Peer>,
     message: &[u8],
     received_at: Instant,
 ) -> HandlerResult {
-    let step = peer.session.authenticate(broker, peer, message);
+    let step = peer.session.authenticate(security, peer, message);
     let step = step.ok_or(RequestError::NotAuthenticated(ApiKey::SaslAuthenticate))?;
     let step = step.map_err(RequestError::LoginFailed)?;
     let size = i32::try_from(step.bytes.len()).unwrap_or(i32::MAX);

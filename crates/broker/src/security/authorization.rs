@@ -1,15 +1,14 @@
 //! Whether a client may do something: the authorizer's decision, and the rights that nodes have without
 //! ACLs.
 
-use klamm_protocol::{ApiKey, ErrorCode, Uuid};
+use klamm_protocol::{ApiKey, ErrorCode};
 use klamm_security::Principal;
 use klamm_security::acl::{CLUSTER_NAME, Operation, ResourceType, Rule};
 
+use super::Security;
 use super::audit;
 use super::authentication::Client;
-use crate::broker::Broker;
-use crate::connections::peer::{ListenerRole, Peer};
-use crate::connections::request::RequestContext;
+use crate::security::peer::{ListenerRole, Peer};
 
 /// The authorized operations in a response whose request did not ask for them.
 const NOT_ASKED: i32 = i32::MIN;
@@ -62,7 +61,7 @@ impl Resource<'_> {
     }
 }
 
-impl Broker {
+impl Security {
     /// Whether a client may do this in a request of `api`. The decision goes to the audit log.
     pub(crate) fn may(&self, peer: &Peer, api: ApiKey, operation: Operation, resource: Resource<'_>) -> bool {
         self.decide(peer, operation, resource, Some(api))
@@ -81,7 +80,7 @@ impl Broker {
 
     /// Whether a client may do this to any resource of the type, whatever its name.
     pub(crate) fn may_to_any(&self, peer: &Peer, operation: Operation, kind: ResourceType) -> bool {
-        let Some(authorizer) = self.security.authorizer() else { return true };
+        let Some(authorizer) = self.authorizer() else { return true };
         let Client { principal, .. } = peer.session.client();
         authorizer.allows_any(&principal, peer.address.ip(), operation, kind)
     }
@@ -109,14 +108,14 @@ impl Broker {
         resource: Resource<'_>,
         audited: Option<ApiKey>,
     ) -> bool {
-        let Some(authorizer) = self.security.authorizer() else { return true };
+        let Some(authorizer) = self.authorizer() else { return true };
         let client = peer.session.client();
         let (principal, host) = (&*client.principal, peer.address.ip());
         let mut decision = authorizer.decide(principal, host, operation, resource.kind(), resource.name());
         match decision.rule {
             // Before the first image no resource has an ACL. Only elections cannot wait for it.
             Rule::Default if decision.allowed => {
-                let has_acls = self.image().features.metadata_version_if_set().is_some();
+                let has_acls = self.node().image().features.metadata_version_if_set().is_some();
                 decision.allowed = has_acls || operation == Operation::ClusterAction;
             }
             Rule::Default | Rule::NoEntry if self.is_right_of_node(peer, &client, operation, resource) => {
@@ -126,7 +125,7 @@ impl Broker {
         }
         if let Some(api) = audited {
             let entry = audit::Entry { principal, host, api, operation, resource, decision: &decision };
-            self.security.audit.write(&entry, &*self.environment().clock);
+            self.audit.write(&entry, &*self.node().environment().clock);
         }
         decision.allowed
     }
@@ -145,57 +144,20 @@ impl Broker {
         let is_needed = match (peer.role, operation, resource) {
             // The quorum and internal topics. Anonymous nodes use the first controller listener only.
             (ListenerRole::Controller, ClusterAction | Create, Resource::Cluster) => {
-                is_named() || *peer.listener == *self.controller_listener()
+                is_named() || *peer.listener == *self.node().controller_listener()
             }
             // A controller adds itself to the voters.
             (ListenerRole::Controller, Alter, Resource::Cluster) => is_named(),
             // Replication and transactions; the lag and the dead letters of share groups.
             (ListenerRole::Broker, ClusterAction, Resource::Cluster)
             | (ListenerRole::Broker, Describe | Write, Resource::Topic(_)) => {
-                *peer.listener == *self.fetchers().listener() && is_named()
+                *peer.listener == *self.node().inter_broker_listener() && is_named()
             }
             _ => false,
         };
         is_needed
             && !peer.is_enveloped
             && !client.by_delegation_token
-            && self.security.is_own_identity(&peer.listener, &client.principal)
-    }
-}
-
-impl RequestContext<'_> {
-    /// Whether the client may do this. The decision goes to the audit log.
-    pub(crate) fn authorize(&self, operation: Operation, resource: Resource<'_>) -> bool {
-        self.broker.may(self.peer, self.responder().api, operation, resource)
-    }
-
-    /// The same as a result, with the error that the client gets.
-    pub(crate) fn check(&self, operation: Operation, resource: Resource<'_>) -> Result<(), ErrorCode> {
-        if self.authorize(operation, resource) { Ok(()) } else { Err(resource.refusal()) }
-    }
-
-    /// The same for a topic that is named by its id. An unknown id passes: it has no name to check.
-    pub(crate) fn check_topic_id(&self, operation: Operation, topic_id: Uuid) -> Result<(), ErrorCode> {
-        if self.broker.security.authorizer().is_none() {
-            return Ok(());
-        }
-        let image = self.broker.image();
-        image
-            .topics
-            .by_id(topic_id)
-            .map_or(Ok(()), |topic| self.check(operation, Resource::Topic(&topic.name)))
-    }
-
-    /// Checks that the client may describe all of these topics.
-    pub(crate) fn check_visible<'t>(
-        &self,
-        mut topics: impl Iterator<Item = &'t str>,
-    ) -> Result<(), ErrorCode> {
-        topics.try_for_each(|topic| self.check(Operation::Describe, Resource::Topic(topic)))
-    }
-
-    /// Whether a list may show the resource to the client. Nothing goes to the audit log.
-    pub(crate) fn may_list(&self, resource: Resource<'_>) -> bool {
-        self.broker.may_see(self.peer, Operation::Describe, resource)
+            && self.is_own_identity(&peer.listener, &client.principal)
     }
 }

@@ -12,11 +12,10 @@ use klamm_metadata::security::ClientQuotasImage;
 use klamm_security::quota::{Applied, Ledger, Level, QuotaTable, Rate, TokenBucket, Windows};
 use parking_lot::Mutex;
 
+use super::Security;
 use super::connection_rates::ConnectionRates;
-use crate::broker::Broker;
-use crate::connections::peer::Peer;
-use crate::connections::request::RequestContext;
 use crate::limits::QUOTA_ACCOUNTS_MAX;
+use crate::security::peer::Peer;
 
 /// The kinds of quota.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -97,32 +96,26 @@ impl ClientQuotas {
     }
 }
 
-impl RequestContext<'_> {
+impl Security {
     /// Returns the account that the client's use is charged to; `None` if it has no such quota.
-    pub(crate) fn account(&self, quota: Quota) -> Option<Account> {
-        let quotas = &self.broker.security.quotas;
+    pub(crate) fn account(
+        self: &Arc<Self>,
+        peer: &Arc<Peer>,
+        client_id: &str,
+        quota: Quota,
+    ) -> Option<Account> {
+        let quotas = &self.quotas;
         let tables = quotas.tables.load();
         let table = Some(&tables[quota as usize]).filter(|table| !table.is_empty())?;
-        let Applied { limit, shared_by } =
-            table.find(&self.peer.session.client().principal.name, self.client_id);
+        let Applied { limit, shared_by } = table.find(&peer.session.client().principal.name, client_id);
         let (limit, key) = (limit?, quotas.hasher.hash_one(shared_by));
-        Some(Account { broker: self.broker.clone(), peer: self.peer.clone(), quota, key, limit })
-    }
-
-    /// Begins counting the partitions that this request creates or deletes. From version `strict_since` on
-    /// a client over its quota is refused; before, it only waits.
-    pub(crate) fn mutations(&self, strict_since: i16) -> Mutations {
-        Mutations {
-            account: self.account(Quota::Mutation),
-            is_strict: self.version >= strict_since,
-            wait_ms: 0,
-        }
+        Some(Account { security: self.clone(), peer: peer.clone(), quota, key, limit })
     }
 }
 
 /// One quota of one client.
 pub(crate) struct Account {
-    broker: Arc<Broker>,
+    security: Arc<Security>,
     peer: Arc<Peer>,
     quota: Quota,
     key: u64,
@@ -140,13 +133,14 @@ impl Account {
     /// Returns the most bytes that one fetch may bring: those of a whole measuring period, and none while
     /// the quota is exceeded, so that a new connection does not escape the wait.
     pub(crate) fn fetch_bytes_max(&self) -> usize {
-        let windows = self.broker.security.quotas.windows;
+        let windows = self.security.quotas.windows;
         let period_ms = (windows.span_ms() - windows.length_ms).max(windows.length_ms);
         if self.record(0.0) > 0 { 0 } else { (self.limit * period_ms as f64 / 1000.0).ceil() as usize }
     }
 
     fn record(&self, amount: f64) -> i32 {
-        let (quotas, now_ms) = (&self.broker.security.quotas, self.broker.environment().clock.monotonic_ms());
+        let (quotas, now_ms) =
+            (&self.security.quotas, self.security.node().environment().clock.monotonic_ms());
         // A pause of the whole process looks like thread time, and must not stop a client for long.
         let wait_ms_max = if self.quota == Quota::Request { quotas.windows.length_ms } else { i64::MAX };
         let record =
@@ -164,10 +158,15 @@ pub(crate) struct Mutations {
 }
 
 impl Mutations {
+    /// A client over its quota is refused if `is_strict`, and otherwise only waits.
+    pub(crate) fn new(account: Option<Account>, is_strict: bool) -> Self {
+        Self { account, is_strict, wait_ms: 0 }
+    }
+
     /// Counts the partitions of one topic. Returns false, and counts nothing, if they are refused.
     pub(crate) fn charge(&mut self, partitions: usize) -> bool {
-        let Some(Account { broker, key, limit, .. }) = &self.account else { return true };
-        let (quotas, now_ms) = (&broker.security.quotas, broker.environment().clock.monotonic_ms());
+        let Some(Account { security, key, limit, .. }) = &self.account else { return true };
+        let (quotas, now_ms) = (&security.quotas, security.node().environment().clock.monotonic_ms());
         let (amount, windows) = (partitions as f64, quotas.mutation_windows);
         let mut taken = Ok(0);
         quotas.buckets.lock().charge(*key, now_ms, |bucket| {

@@ -15,7 +15,8 @@ use klamm_security::quota::{Ledger, Rate, Windows};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
-use crate::broker::Broker;
+use super::Security;
+use crate::connection_count::ConnectionCount;
 use crate::environment::Place;
 use crate::limits::{QUOTA_ACCOUNTS_MAX, THROTTLED_CONNECTIONS_MAX};
 
@@ -84,19 +85,27 @@ impl Pacer {
     }
 
     /// Waits until a connection may be served. `None` if its address connects too often.
-    pub(crate) async fn admit(&mut self, broker: &Broker, accepted: Accepted) -> Option<Accepted> {
+    pub(crate) async fn admit(
+        &mut self,
+        security: &Security,
+        count: &ConnectionCount,
+        accepted: Accepted,
+    ) -> Option<Accepted> {
         let (rates, now_ms) =
-            (&broker.security.quotas.connections, broker.environment().clock.monotonic_ms());
+            (&security.quotas.connections, security.node().environment().clock.monotonic_ms());
         let mut wait_ms = 0;
         if self.is_for_clients {
             if let hold_ms @ 1.. = rates.count_address(accepted.peer.ip().to_canonical(), now_ms) {
-                close_after(broker, accepted, hold_ms);
+                count.count_refused();
+                close_after(security, accepted, hold_ms);
                 return None;
             }
-            let limit = broker.config().max_connection_creation_rate;
+            let limit = security.node().config().max_connection_creation_rate;
             wait_ms = rates.count(&mut rates.of_broker.lock(), limit.into(), now_ms);
         }
-        if let Some(limit) = broker.layers().text(&self.setting).and_then(|text| text.trim().parse().ok()) {
+        if let Some(limit) =
+            security.node().layers().text(&self.setting).and_then(|text| text.trim().parse().ok())
+        {
             wait_ms = wait_ms.max(rates.count(&mut self.rate, limit, now_ms));
         }
         if wait_ms > 0 {
@@ -107,14 +116,13 @@ impl Pacer {
 }
 
 /// Closing at once would make the client connect again at once.
-fn close_after(broker: &Broker, accepted: Accepted, hold_ms: i64) {
+fn close_after(security: &Security, accepted: Accepted, hold_ms: i64) {
     tracing::debug!(
         "closing the connection from {}: its connection_creation_rate is exceeded",
         accepted.peer
     );
-    broker.connections().count_refused();
-    let Ok(place) = broker.security.quotas.connections.held.clone().try_acquire_owned() else { return };
-    broker.environment().spawn(Place::Control, move || async move {
+    let Ok(place) = security.quotas.connections.held.clone().try_acquire_owned() else { return };
+    security.node().environment().spawn(Place::Control, move || async move {
         tokio::time::sleep(Duration::from_millis(hold_ms as u64)).await;
         drop((accepted, place));
     });

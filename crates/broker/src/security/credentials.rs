@@ -9,12 +9,12 @@ use klamm_security::sasl::oauthbearer::{AcceptedToken, TokenRefusal};
 use klamm_security::sasl::scram::{Hash, ScramCredential};
 use klamm_security::sasl::{Credentials, TokenLogin};
 
+use super::Security;
 use super::listener_security::ListenerSecurity;
-use crate::broker::Broker;
 
 /// The credentials of one listener.
 pub(super) struct ListenerCredentials<'b> {
-    pub(super) broker: &'b Broker,
+    pub(super) security: &'b Security,
     pub(super) listener: &'b ListenerSecurity,
 }
 
@@ -25,9 +25,9 @@ impl Credentials for ListenerCredentials<'_> {
     }
 
     fn scram(&self, hash: Hash, user: &str) -> Option<Arc<ScramCredential>> {
-        let image = self.broker.image();
+        let image = self.security.node().image();
         let key = ScramKey { mechanism: hash.code(), user: user.into() };
-        let record = self.broker.security.stored_credentials.find(&image, &key)?;
+        let record = self.security.stored_credentials.find(&image, &key)?;
         Some(Arc::new(ScramCredential {
             salt: record.salt.to_vec(),
             stored_key: record.stored_key.to_vec(),
@@ -37,9 +37,9 @@ impl Credentials for ListenerCredentials<'_> {
     }
 
     fn delegation_token(&self, hash: Hash, token_id: &str) -> Option<TokenLogin> {
-        let secret = self.broker.token_secret()?;
-        let image = self.broker.image();
-        let now_ms = self.broker.environment().clock.now_ms();
+        let secret = self.security.token_secret()?;
+        let image = self.security.node().image();
+        let now_ms = self.security.node().environment().clock.now_ms();
         let token =
             image.delegation_tokens.get(token_id).filter(|token| token.expiration_timestamp > now_ms)?;
         let expires_ms = token.expiration_timestamp;

@@ -2,14 +2,13 @@
 //!
 //! - [`authentication`]: the session of each connection, and logging in.
 //! - [`authorization`]: decisions, with an audit log of refusals.
-//! - [`access`]: what each API demands of whoever calls it.
+//! - [`peer`]: the other end of a connection.
 //! - [`listener_security`]: one listener's certificates and logins; [`transport`] reloads them.
 //! - [`client_quotas`]: how much clients may use.
 //!
 //! An authorizer that is configured is in force, or the node does not start: loading the settings refuses
 //! all but the one that exists.
 
-pub(crate) mod access;
 mod audit;
 pub(crate) mod authentication;
 pub(crate) mod authorization;
@@ -18,7 +17,7 @@ pub(crate) mod connection_rates;
 mod credentials;
 pub(crate) mod listener_security;
 mod logins;
-pub(crate) mod request_quota;
+pub(crate) mod peer;
 mod signing_keys;
 pub(crate) mod stored_credentials;
 pub(crate) mod token_expiry;
@@ -37,18 +36,27 @@ use self::client_quotas::ClientQuotas;
 use self::listener_security::{ListenerSecurity, ListenerSecurityError};
 use self::stored_credentials::StoredCredentials;
 use self::transport::Transport;
+use crate::node::Node;
 
 /// What a broker's connections and handlers ask about security.
 pub(crate) struct Security {
-    pub(crate) stored_credentials: StoredCredentials,
+    node: Arc<Node>,
+    stored_credentials: StoredCredentials,
     audit: AuditLog,
-    pub(crate) config: SecurityConfig,
-    pub(crate) quotas: ClientQuotas,
-    pub(crate) transport: Transport,
+    config: SecurityConfig,
+    quotas: ClientQuotas,
+    transport: Transport,
     /// `None` where everybody may do everything.
     authorizer: Option<ArcSwap<Authorizer>>,
     /// The metadata that the authorizer and the quotas were made from.
     followed: ArcSwap<MetadataImage>,
+}
+
+/// The settings of security, read and checked before the node opens anything.
+pub(crate) struct SecuritySetup {
+    config: SecurityConfig,
+    authorizer: Option<Authorizer>,
+    transport: Transport,
 }
 
 /// Settings that would leave the node less secure than they say.
@@ -62,19 +70,42 @@ pub enum SecurityError {
     Listener(#[from] ListenerSecurityError),
 }
 
-impl Security {
-    /// Reads the settings.
-    pub(crate) fn new(layers: &Layers, node: &NodeConfig) -> Result<Self, SecurityError> {
+impl SecuritySetup {
+    /// Reads the settings and the stores, and fetches the keys of identity providers.
+    pub(crate) async fn read(layers: &Layers, node: &NodeConfig) -> Result<Self, SecurityError> {
         let config = SecurityConfig::new(layers);
-        Ok(Self {
-            authorizer: authorizer(layers, &config)?.map(ArcSwap::from_pointee),
-            transport: Transport::new(layers, node)?,
+        let authorizer = authorizer(layers, &config)?;
+        let transport = Transport::new(layers, node)?;
+        transport.fetch_signing_keys().await?;
+        Ok(Self { config, authorizer, transport })
+    }
+}
+
+impl Security {
+    pub(crate) fn new(node: Arc<Node>, setup: SecuritySetup, stored_credentials: StoredCredentials) -> Self {
+        let SecuritySetup { config, authorizer, transport } = setup;
+        Self {
+            node,
+            authorizer: authorizer.map(ArcSwap::from_pointee),
+            transport,
             quotas: ClientQuotas::new(&config),
             followed: ArcSwap::default(),
-            stored_credentials: StoredCredentials::default(),
+            stored_credentials,
             audit: AuditLog::default(),
             config,
-        })
+        }
+    }
+
+    fn node(&self) -> &Node {
+        &self.node
+    }
+
+    pub(crate) fn config(&self) -> &SecurityConfig {
+        &self.config
+    }
+
+    pub(crate) fn transport(&self) -> &Transport {
+        &self.transport
     }
 
     /// What a listener demands.

@@ -6,12 +6,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use klamm_metadata::log_batch::BatchContents;
+use klamm_metadata::log_batch::{BatchContents, LogBatch};
 use klamm_metadata::security::ScramKey;
 use klamm_metadata::{MetadataImage, MetadataRecord};
 use klamm_protocol::messages::UserScramCredentialRecord;
-
-use crate::server::metadata_start::Metadata;
 
 type Credential = Arc<UserScramCredentialRecord<'static>>;
 
@@ -24,8 +22,11 @@ pub(crate) struct StoredCredentials {
 }
 
 impl StoredCredentials {
-    pub(crate) fn new(metadata: &Metadata) -> Self {
-        let Metadata { image, batches, bootstrap, .. } = metadata;
+    pub(crate) fn new(
+        image: &MetadataImage,
+        batches: &[LogBatch],
+        bootstrap: &[MetadataRecord<'static>],
+    ) -> Self {
         let credentials = image.scram.iter().map(|(key, record)| (key.clone(), record.clone())).collect();
         let mut stored = Self { credentials, last: position(image) };
         if is_empty(image) {

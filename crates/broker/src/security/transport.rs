@@ -17,11 +17,11 @@ use klamm_security::sasl::Mechanism;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use super::Security;
 use super::listener_security::{ListenerSecurity, ListenerSecurityError, ListenerUse};
-use crate::broker::Broker;
 use crate::environment::Place;
 use crate::limits::STORE_CHECK_MS;
-use crate::peers::Dialer;
+use crate::peers::{Dialer, Outgoing};
 
 const BROKER_MECHANISM: &str = "sasl.mechanism.inter.broker.protocol";
 const CONTROLLER_MECHANISM: &str = "sasl.mechanism.controller.protocol";
@@ -54,7 +54,8 @@ impl Transport {
         let dialer = |setting| {
             let is_dialled =
                 |listener: &ListenerUse| listener.dials && listener.mechanism_setting == Some(setting);
-            Arc::new(Dialer::new(listeners.values().find(|found| is_dialled(&found.listener)).cloned()))
+            let dialled = listeners.values().find(|found| is_dialled(&found.listener));
+            Arc::new(Dialer::new(dialled.map(|listener| listener.clone() as Arc<dyn Outgoing>)))
         };
         let (to_brokers, to_controllers) = (dialer(BROKER_MECHANISM), dialer(CONTROLLER_MECHANISM));
         Ok(Self { listeners, to_brokers, to_controllers, settings_changed: Notify::new() })
@@ -106,8 +107,8 @@ impl Transport {
 
 /// Starts the tasks that keep certificates and signing keys current. A node without secured listeners has
 /// none.
-pub(crate) fn watch(broker: &Arc<Broker>) {
-    let (environment, transport) = (broker.environment(), &broker.security.transport);
+pub(crate) fn watch(security: &Arc<Security>) {
+    let (environment, transport) = (security.node().environment(), &security.transport);
     for secured in transport.secured() {
         let current = secured.current.load();
         if current
@@ -122,19 +123,22 @@ pub(crate) fn watch(broker: &Arc<Broker>) {
         }
     }
     if transport.secured().next().is_some() {
-        let broker = broker.clone();
-        environment.spawn(Place::Control, move || keep_current(broker));
+        let security = security.clone();
+        environment.spawn(Place::Control, move || keep_current(security));
     }
 }
 
-async fn keep_current(broker: Arc<Broker>) {
-    while !*broker.stopping.borrow() {
-        let changed = broker.security.transport.settings_changed.notified();
+async fn keep_current(security: Arc<Security>) {
+    while !security.node().is_stopping() {
+        let changed = security.transport.settings_changed.notified();
         let _ = tokio::time::timeout(Duration::from_millis(STORE_CHECK_MS), changed).await;
-        for secured in broker.security.transport.secured() {
-            let (secured, layers, now_ms) =
-                (secured.clone(), broker.layers().clone(), broker.environment().clock.now_ms());
-            let _ = broker.environment().blocking(move || secured.reload(&layers, now_ms)).await;
+        for secured in security.transport.secured() {
+            let (secured, layers, now_ms) = (
+                secured.clone(),
+                security.node().layers().clone(),
+                security.node().environment().clock.now_ms(),
+            );
+            let _ = security.node().environment().blocking(move || secured.reload(&layers, now_ms)).await;
         }
     }
 }
@@ -145,11 +149,6 @@ impl Reloadable {
         let security =
             ListenerSecurity::new(layers, &listener, None).map_err(|error| listener.error(error))?;
         Ok(Self { listener, current: ArcSwap::from_pointee(security), attempted })
-    }
-
-    /// Returns how this node secures a connection to another node's listener of this name.
-    pub(crate) fn outgoing(&self) -> LinkSecurity {
-        self.current.load().outgoing.clone()
     }
 
     fn reload(&self, layers: &Layers, now_ms: i64) {
@@ -175,6 +174,12 @@ impl Reloadable {
         let next = ListenerSecurity::new(layers, &self.listener, Some(&before));
         let checked = next.and_then(|next| next.check_replaces(&before, now_ms).map(|()| next));
         checked.map_err(|error| self.listener.error(error))
+    }
+}
+
+impl Outgoing for Reloadable {
+    fn outgoing(&self) -> LinkSecurity {
+        self.current.load().outgoing.clone()
     }
 }
 

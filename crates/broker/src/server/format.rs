@@ -23,9 +23,9 @@ use klamm_quorum::{ReplicaKey, VoterEndpoint, VoterNode, VoterSet};
 use klamm_security::InitialUser;
 
 use crate::controller::DriverError;
-use crate::environment::Environment;
+use crate::environment::{Environment, random_uuid};
 use crate::server::metadata_start::{self, KRAFT_VERSIONS};
-use crate::server::storage::{open_files_max, random_uuid};
+use crate::server::storage::open_files_max;
 
 /// What a formatting is asked for.
 #[derive(Debug, Clone, PartialEq, Eq)]

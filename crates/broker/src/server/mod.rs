@@ -7,51 +7,35 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::AtomicI64;
 use std::time::Duration;
 
-use arc_swap::ArcSwap;
 use klamm_config::load::Loaded;
 use klamm_config::{BrokerConfig, Layers, NodeConfig};
 use klamm_controller::ControllerConfig;
 use klamm_log::remote::RemoteStore;
 use klamm_log::{DirsError, LogDirectory, LogDirs, StorageError};
-use klamm_metadata::{MetadataImage, features};
-use klamm_replica::FetchSessions;
-use parking_lot::Mutex;
-use tokio::sync::{Notify, watch};
+use klamm_metadata::features;
+use tokio::sync::watch;
 
 use crate::broker::Broker;
-use crate::connections::connection_count::ConnectionCount;
 use crate::connections::listener;
-use crate::connections::peer::ListenerRole;
 use crate::controller::config_rules::NodeConfigRules;
-use crate::controller::dead_brokers;
 use crate::controller::{
     ControllerHandle, Driver, DriverError, DriverParts, MetadataLog, MetadataLogError, NoopRecords,
-    OutboundConfig, PeriodicElections, Requests, SnapshotPolicy,
+    OutboundConfig, PeriodicElections, Requests, SnapshotPolicy, dead_brokers,
 };
-use crate::coordinators::groups::GroupCoordinator;
-use crate::coordinators::share_state::ShareCoordinator;
-use crate::coordinators::transactions::{self, TransactionCoordinator};
-use crate::coordinators::{Coordinators, group_settings};
 use crate::environment::{Environment, ExecutorStopped, Place};
 use crate::limits::{ELECTIONS_PER_STEP_MAX, LAST_COMMIT_MS_MAX, RESIGNATION_MS_MAX, STOP_SNAPSHOT_MS_MAX};
-use crate::replicas::log_maintenance;
-use crate::security::stored_credentials::StoredCredentials;
-use crate::security::{Security, SecurityError, token_expiry, transport};
-
-use crate::metrics::{self, Metrics, Sampling, Telemetry};
+use crate::metrics::{self, Sampling, Telemetry};
+use crate::node::Node;
 use crate::observer::Observer;
-use crate::peers::Peers;
 use crate::replicas::apply_metadata::{self, MetadataPublisher};
-use crate::replicas::offline_directories;
-use crate::replicas::replica_move;
-use crate::replicas::replication::{self, Fetchers};
-use crate::replicas::share::SharedPartitions;
-use crate::replicas::throttles::Throttles;
+use crate::replicas::{log_maintenance, offline_directories, replica_move, replication};
+use crate::security::peer::ListenerRole;
+use crate::security::stored_credentials::StoredCredentials;
+use crate::security::{Security, SecurityError, SecuritySetup, token_expiry, transport};
 use crate::server::registration::{Registration, RegistrationError};
-use crate::server::storage::{DirectoryError, Storage, log_threads, random_uuid};
+use crate::server::storage::{DirectoryError, Storage, log_threads};
 use crate::tier::{self, TierState};
 
 pub(crate) mod format;
@@ -144,8 +128,7 @@ pub async fn start_with_store(
 ) -> Result<Server, StartError> {
     let Loaded { mut layers, node, broker: config, .. } = loaded;
     let tier = node.roles.broker.then(|| TierState::configured(&mut layers, store)).flatten();
-    let security = Security::new(&layers, &node)?;
-    security.transport.fetch_signing_keys().await.map_err(SecurityError::from)?;
+    let security = SecuritySetup::read(&layers, &node).await?;
     let sockets = sockets::open(&environment, &node, &config).await?;
     let metrics_socket = sockets::open_metrics(&environment, &node, &config).await?;
     let opened = {
@@ -164,7 +147,7 @@ struct Starting {
     layers: Layers,
     node: NodeConfig,
     config: BrokerConfig,
-    security: Security,
+    security: SecuritySetup,
     environment: Environment,
     sockets: Vec<Socket>,
     metrics_socket: Option<Box<dyn klamm_net::Listener>>,
@@ -173,60 +156,24 @@ struct Starting {
 
 impl Starting {
     async fn finish(self, tier: Option<Arc<TierState>>) -> Result<Server, StartError> {
-        let Self { layers, node, config, mut security, environment, sockets, metrics_socket, opened } = self;
-        security.stored_credentials = StoredCredentials::new(&opened.metadata);
+        let Self { layers, node, config, security, environment, sockets, metrics_socket, opened } = self;
+        let shared =
+            Arc::new(Node::new(environment.clone(), &node, opened.cluster_id, layers.clone(), config));
+        let metadata_start::Metadata { image, batches, bootstrap, .. } = &opened.metadata;
+        let security =
+            Security::new(shared.clone(), security, StoredCredentials::new(image, batches, bootstrap));
         let (controller, requests) = ControllerHandle::new();
-        let (stopping, _) = watch::channel(false);
-        let peers = |dialer| Peers::new(environment.clone(), dialer, node.node_id.to_string());
-        let broker = Arc::new(Broker {
-            environment: environment.clone(),
-            node_id: node.node_id,
-            incarnation_id: random_uuid(&environment),
-            roles: node.roles,
-            controller_listener: node.controller_listener_names.first().cloned().unwrap_or_default(),
-            cluster_id: opened.cluster_id,
-            coordinators: coordinators(&environment, &config),
-            shared_partitions: Arc::new(SharedPartitions::new(
-                config.group_share_max_share_sessions.max(0) as usize
-            )),
-            fetch_sessions: Mutex::new(FetchSessions::new(
-                config.max_incremental_fetch_session_cache_slots.max(0) as usize,
-            )),
-            layers: ArcSwap::from_pointee(layers.clone()),
-            config: ArcSwap::from_pointee(config.clone()),
-            image: ArcSwap::from_pointee(MetadataImage::default()),
-            image_changes: watch::Sender::new(()),
-            hosted: ArcSwap::default(),
-            following: tokio::sync::Mutex::default(),
-            log_dirs: opened.dirs.clone(),
-            controller,
-            peers: peers(security.transport.to_brokers.clone()),
-            controllers: peers(security.transport.to_controllers.clone()),
-            parking: Default::default(),
-            moves: Default::default(),
-            directory_assignments: Default::default(),
-            isr_changes: Default::default(),
-            throttles: Throttles::new(&config),
-            tier,
-            fetchers: Fetchers::new(node.inter_broker_listener.clone()),
-            connections: ConnectionCount::default(),
-            security,
-            metrics: Metrics::new(environment.executors.workers() + 1, environment.clock.now_ms()),
-            epoch: AtomicI64::new(-1),
-            heartbeat_due: Notify::new(),
-            offline_directories: Default::default(),
-            stopping,
-        });
-        offline_directories::cordon(&broker);
-        offline_directories::watch(&broker);
-        transport::watch(&broker);
+        let broker = Arc::new(Broker::new(shared, security, controller, opened.dirs.clone(), tier));
+        offline_directories::cordon(broker.replicas());
+        offline_directories::watch(broker.replicas(), broker.clone());
+        transport::watch(broker.security());
         let metrics_address = metrics_socket.as_ref().and_then(|socket| socket.local_addr().ok());
         if let Some(socket) = metrics_socket {
-            let asked = broker.clone();
+            let asked = broker.metrics().clone();
             environment.spawn(Place::Control, move || metrics::serve(asked, socket));
         }
-        if broker.roles.controller {
-            let looking = broker.clone();
+        if broker.roles().controller {
+            let looking = broker.controller_client().clone();
             environment.spawn(Place::Control, move || dead_brokers::look_on_takeover(looking));
         }
         let mut ended =
@@ -236,21 +183,21 @@ impl Starting {
             ports: sockets::ports(&sockets),
             node,
         });
-        sockets::warn_of_exposure(&sockets, &broker.security);
+        sockets::warn_of_exposure(&sockets, broker.security());
         let addresses = sockets.iter().map(|socket| (socket.name.clone(), socket.address)).collect();
         let (of_controller, of_broker): (Vec<_>, Vec<_>) =
             sockets.into_iter().partition(|socket| socket.role == ListenerRole::Controller);
         // The other controllers need this one to elect a leader, and without a leader no broker registers.
         of_controller.into_iter().for_each(|socket| socket.accept(&broker));
         if let Err(error) = join(&broker, &registration, &mut ended).await {
-            broker.stopping.send_replace(true);
+            broker.begin_stop();
             return Err(error);
         }
-        if broker.roles.broker {
+        if broker.roles().broker {
             start_broker_tasks(&broker, registration);
         }
-        token_expiry::start(&broker);
-        log_maintenance::start(&broker, opened.metadata_dirs.clone());
+        token_expiry::start(broker.security(), broker.controller().clone());
+        log_maintenance::start(broker.replicas(), opened.metadata_dirs.clone());
         of_broker.into_iter().for_each(|socket| socket.accept(&broker));
         let Storage { metadata_dirs, metadata_dir, .. } = opened;
         Ok(Server { broker, addresses, metrics_address, metadata_dirs, metadata_dir, ended })
@@ -293,7 +240,7 @@ fn run_controller(
             cluster_id: broker.cluster_id().to_owned(),
             listener: broker.controller_listener().to_owned(),
             bootstrap_servers: node.bootstrap_servers.clone(),
-            dialer: broker.security.transport.to_controllers.clone(),
+            dialer: broker.security().transport().to_controllers.clone(),
             request_timeout: Duration::from_millis(config.controller_quorum_request_timeout_ms.max(1) as u64),
             fetch_bytes_max: config.controller_quorum_fetch_max_bytes,
         },
@@ -304,7 +251,7 @@ fn run_controller(
         requests,
         stopping: broker.stopping(),
     };
-    let publisher = MetadataPublisher::new(broker.clone());
+    let publisher = MetadataPublisher::new(broker.replicas().clone(), broker.clone());
     let (report, ended) = watch::channel(None);
     broker.environment().spawn(Place::Control, move || async move {
         if let Err(error) = Driver::new(parts, publisher).run().await {
@@ -328,27 +275,6 @@ fn controller_config(broker: &Broker, node: &NodeConfig, config: &BrokerConfig) 
     }
 }
 
-fn coordinators(environment: &Environment, config: &BrokerConfig) -> Coordinators {
-    let offsets_partitions = config.offsets_topic_num_partitions;
-    let groups = GroupCoordinator::new(environment.clone(), group_settings::read(config), offsets_partitions);
-    let share_states = ShareCoordinator::new(
-        environment.clone(),
-        group_settings::read_share_state(config),
-        config.share_coordinator_state_topic_num_partitions,
-    );
-    let transactions = TransactionCoordinator::new(
-        environment.clone(),
-        transactions::settings(config),
-        config.transaction_state_log_num_partitions,
-    );
-    Coordinators {
-        groups: Arc::new(groups),
-        share_states: Arc::new(share_states),
-        transactions: Arc::new(transactions),
-        producer_ids: Default::default(),
-    }
-}
-
 /// Registers what this node is, and waits until the cluster has taken it in. Says now and then that it still
 /// waits.
 async fn join(
@@ -357,13 +283,13 @@ async fn join(
     ended: &mut watch::Receiver<Option<String>>,
 ) -> Result<(), StartError> {
     let as_controller = async {
-        if broker.roles.controller {
+        if broker.roles().controller {
             registration.register_controller(broker).await;
         }
         Ok(())
     };
     let as_broker = async {
-        match broker.roles.broker {
+        match broker.roles().broker {
             true => registration.register(broker, settle(broker)).await,
             false => Ok(()),
         }
@@ -391,8 +317,8 @@ fn say_what_is_waited_for(broker: &Broker) {
 /// The metadata is known now: what it does not know of is set aside, and moves that were interrupted go on. A
 /// topic that is made just then is left alone: its folders are there before its image is.
 async fn settle(broker: &Arc<Broker>) -> Result<(), StartError> {
-    let _following = broker.following.lock().await;
-    let settling = broker.clone();
+    let _following = broker.replicas().hold_metadata().await;
+    let settling = broker.replicas().clone();
     let settle = move || {
         apply_metadata::set_strays_aside(&settling);
         replica_move::resume(&settling);
@@ -409,15 +335,13 @@ async fn end_of_controller(ended: &mut watch::Receiver<Option<String>>) -> Strin
 }
 
 fn start_broker_tasks(broker: &Arc<Broker>, registration: Arc<Registration>) {
-    broker.coordinators().start_timers(broker.environment());
-    let locking = broker.clone();
-    broker
-        .environment()
-        .spawn(Place::Control, move || locking.shared_partitions().clone().run_timers(locking));
+    broker.coordinators().machines().start_timers(broker.environment());
+    let locking = broker.shared_partitions().clone();
+    broker.environment().spawn(Place::Control, move || locking.run_timers());
     let alive = broker.clone();
     broker.environment().spawn(Place::Control, move || registration.keep_alive(alive));
-    replication::start(broker);
-    tier::start(broker);
+    replication::start(broker.replicas());
+    tier::start(broker.replicas(), broker.tier().cloned());
 }
 
 impl Server {
@@ -449,7 +373,7 @@ impl Server {
     /// Returns the source of OpenTelemetry exports, whose `resource` attributes describe this node. With
     /// `sampling`, requests are traced from now on.
     pub fn telemetry(&self, resource: &[(String, String)], sampling: Option<Sampling>) -> Telemetry {
-        Telemetry::new(&self.broker, resource, sampling)
+        Telemetry::new(self.broker.metrics(), resource, sampling)
     }
 
     /// Waits until the broker can no longer go on, and says why.
@@ -477,7 +401,7 @@ impl Server {
         if let Some(error) = self.metadata_dir.error() {
             return Some(format!("the directory of the metadata log is offline: {error}"));
         }
-        offline_directories::reason_to_stop(&self.broker)
+        offline_directories::reason_to_stop(self.broker.replicas())
     }
 
     /// Stops in order: leaderships are handed over, connections end, logs are flushed and closed.
@@ -486,11 +410,11 @@ impl Server {
     /// When not all logs could be closed; they are recovered on the next start.
     pub async fn stop(self) -> Result<(), StorageError> {
         let Self { broker, metadata_dirs, mut ended, .. } = self;
-        if broker.roles.broker && broker.config().controlled_shutdown_enable {
+        if broker.roles().broker && broker.config().controlled_shutdown_enable {
             registration::leave(&broker).await;
         }
         resign(&broker).await;
-        broker.stopping.send_replace(true);
+        broker.begin_stop();
         let snapshot_time = Duration::from_millis(STOP_SNAPSHOT_MS_MAX);
         let _ = tokio::time::timeout(snapshot_time, end_of_controller(&mut ended)).await;
         let closing = broker.clone();
@@ -505,13 +429,13 @@ async fn resign(broker: &Broker) {
     let mut resigned = std::pin::pin!(broker.controller().resign());
     let is_late =
         tokio::time::timeout(Duration::from_millis(RESIGNATION_MS_MAX), &mut resigned).await.is_err();
-    if is_late && broker.roles.broker && broker.controller().replica_status().borrow().is_leader() {
+    if is_late && broker.roles().broker && broker.controller().replica_status().borrow().is_leader() {
         let _ = tokio::time::timeout(Duration::from_millis(LAST_COMMIT_MS_MAX), resigned).await;
     }
 }
 
 fn close(broker: &Broker, metadata_dirs: Option<Arc<LogDirs>>) -> Result<(), StorageError> {
-    let dirs = broker.log_dirs();
+    let dirs = broker.replicas().log_dirs();
     let threads = log_threads(broker.environment(), &broker.config(), dirs);
     let closed = dirs.close(broker.epoch(), threads);
     match metadata_dirs {

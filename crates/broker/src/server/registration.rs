@@ -7,7 +7,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use klamm_config::{Listener, NodeConfig, SecurityProtocol};
@@ -105,11 +104,13 @@ impl Registration {
         let deadline = Instant::now() + Duration::from_millis(patience_ms);
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
-            let asked =
-                broker.ask_controller(self.request(broker), broker.controller_timeout().min(left)).await;
+            let asked = broker
+                .controller_client()
+                .ask_controller(self.request(broker), broker.controller_timeout().min(left))
+                .await;
             let reason = match asked.map(|response| (response.error_code, response.broker_epoch)) {
                 Ok((ErrorCode::NONE, broker_epoch)) => {
-                    broker.epoch.store(broker_epoch, Ordering::Relaxed);
+                    broker.set_epoch(broker_epoch);
                     return Ok(());
                 }
                 Ok((error_code @ ErrorCode::DUPLICATE_BROKER_REGISTRATION, _)) => {
@@ -130,7 +131,9 @@ impl Registration {
     pub(crate) async fn register_controller(&self, broker: &Arc<Broker>) {
         let answer = loop {
             let request = self.controller_request(broker);
-            if let Ok(response) = broker.ask_controller(request, broker.controller_timeout()).await {
+            if let Ok(response) =
+                broker.controller_client().ask_controller(request, broker.controller_timeout()).await
+            {
                 break response;
             }
         };
@@ -149,12 +152,12 @@ impl Registration {
             tokio::select! {
                 biased;
                 () = sleep_ms(wait_ms) => {}
-                () = broker.heartbeat_due.notified() => {}
+                () = broker.heartbeat_due() => {}
                 () = departures.next(&broker) => {}
             }
             wait_ms = heartbeat_interval_ms(&broker);
             if lacks_directories(&broker.image(), broker.node_id())
-                && !offline_directories::known(&broker).is_empty()
+                && !offline_directories::known(broker.replicas()).is_empty()
             {
                 self.name_directories(&broker).await;
             }
@@ -201,12 +204,12 @@ impl Registration {
         BrokerRegistrationRequest {
             broker_id: broker.node_id(),
             cluster_id: broker.cluster_id().to_owned().into(),
-            incarnation_id: broker.incarnation_id,
+            incarnation_id: broker.incarnation_id(),
             listeners: listeners.collect(),
             features: features.collect(),
             rack: self.node.rack.clone().map(Into::into),
             is_migrating_zk_broker: false,
-            log_dirs: offline_directories::known(broker),
+            log_dirs: offline_directories::known(broker.replicas()),
             previous_broker_epoch: self.previous_broker_epoch,
         }
     }
@@ -225,7 +228,7 @@ impl Registration {
         });
         ControllerRegistrationRequest {
             controller_id: broker.node_id(),
-            incarnation_id: broker.incarnation_id,
+            incarnation_id: broker.incarnation_id(),
             zk_migration_ready: false,
             listeners: listeners.collect(),
             features: features.collect(),
@@ -259,7 +262,7 @@ struct Departures {
 
 impl Departures {
     fn new(broker: &Broker) -> Self {
-        Self { images: broker.image_changes.subscribe(), known: BTreeSet::new() }
+        Self { images: broker.image_changes(), known: BTreeSet::new() }
     }
 
     /// Waits until one more wants to stop.
@@ -307,7 +310,7 @@ async fn heartbeat_until(
 
 /// Tells the controller that this broker lives, and what it wants. None when no controller answers.
 async fn heartbeat(broker: &Broker, wish: Wish) -> Option<BrokerHeartbeatResponse> {
-    let offline = offline_directories::offline(broker);
+    let offline = offline_directories::offline(broker.replicas());
     let request = BrokerHeartbeatRequest {
         broker_id: broker.node_id(),
         broker_epoch: broker.epoch(),
@@ -316,7 +319,7 @@ async fn heartbeat(broker: &Broker, wish: Wish) -> Option<BrokerHeartbeatRespons
         want_shut_down: wish == Wish::ShutDown,
         offline_log_dirs: offline.clone(),
         cordoned_log_dirs: (wish != Wish::StayFenced)
-            .then(|| offline_directories::cordoned(broker))
+            .then(|| offline_directories::cordoned(broker.replicas()))
             .flatten(),
     };
     let timeout = match wish {
@@ -324,10 +327,10 @@ async fn heartbeat(broker: &Broker, wish: Wish) -> Option<BrokerHeartbeatRespons
         // So that an answer that got lost does not cost the session.
         Wish::StayFenced | Wish::Serve => broker.controller_timeout().min(session(broker) / 3),
     };
-    let asked = broker.ask_controller(request, timeout).await;
+    let asked = broker.controller_client().ask_controller(request, timeout).await;
     let answer = asked.inspect_err(|unavailable| tracing::debug!("no heartbeat: {unavailable}")).ok()?;
     if !answer.error_code.is_error() {
-        broker.offline_directories.reported(&offline);
+        broker.replicas().offline_directories().reported(&offline);
     }
     Some(answer)
 }

@@ -11,9 +11,9 @@ use klamm_config::{BrokerConfig, NodeConfig};
 use super::StartError;
 use crate::broker::Broker;
 use crate::connections::listener;
-use crate::connections::peer::ListenerRole;
 use crate::environment::{Environment, Place};
 use crate::security::Security;
+use crate::security::peer::ListenerRole;
 
 /// A listening socket and what it is for.
 pub(super) struct Socket {
@@ -102,7 +102,7 @@ impl Socket {
     /// Whether `max.connections` holds here: for clients, never for controllers, and not for brokers where
     /// they have a listener of their own, so that clients cannot cut them off.
     fn is_limited(&self, broker: &Broker) -> bool {
-        let is_for_brokers = self.name == broker.fetchers().listener() && !self.is_only;
+        let is_for_brokers = self.name == broker.inter_broker_listener() && !self.is_only;
         self.role == ListenerRole::Broker && !is_for_brokers
     }
 

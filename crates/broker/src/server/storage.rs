@@ -23,11 +23,10 @@ use parking_lot::Mutex;
 
 use crate::controller::config_rules::values;
 use crate::controller::{KAFKA_BOOTSTRAP_FILE, MetadataLog, metadata_name};
-use crate::environment::Environment;
+use crate::environment::{Environment, random_uuid};
 use crate::limits::{LOAD_THREADS_MAX, OPEN_FILES_MAX};
 use crate::replicas::partition::PartitionSettings;
-use crate::server::StartError;
-use crate::server::metadata_start;
+use crate::server::{StartError, metadata_start};
 
 /// The log directories are not such that this node may start on them.
 #[derive(Debug, thiserror::Error)]
@@ -317,17 +316,6 @@ fn metadata_content(disk: &dyn Disk, metadata: &Found<'_>) -> Result<Content, St
 
 fn has_bytes(disk: &dyn Disk, path: &Path) -> bool {
     disk.metadata(path).is_ok_and(|metadata| metadata.size > 0)
-}
-
-/// A random id whose text does not begin with a dash, which command lines would take for an option.
-pub(crate) fn random_uuid(environment: &Environment) -> Uuid {
-    loop {
-        let versioned = environment.random.next_u128() & !(0xf << 76 | 0x3 << 62) | 0x4 << 76 | 0x2 << 62;
-        let id = Uuid(versioned.to_be_bytes());
-        if !id.to_string().starts_with('-') {
-            return id;
-        }
-    }
 }
 
 /// The settings of topics' logs as the metadata log on this node has them, committed or not. Recovery depends

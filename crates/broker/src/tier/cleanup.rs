@@ -17,8 +17,8 @@ impl Tier {
     /// A deleted partition has no leader, so the leader of its records in the metadata topic cleans up.
     pub(super) async fn remove_deleted_topics(self) {
         let deleted: Vec<_> = {
-            let (replay, image) = (self.state.replay.lock(), self.broker.image());
-            let (catalog, hosted) = (&replay.catalog, self.broker.hosted());
+            let (replay, image) = (self.state.replay.lock(), self.replicas.node().image());
+            let (catalog, hosted) = (&replay.catalog, self.replicas.hosted());
             let is_led =
                 |home| hosted.partition(METADATA_TOPIC, home).is_some_and(|it| it.leadership().is_here);
             let is_due = |id| {
@@ -47,7 +47,7 @@ impl Tier {
     }
 
     async fn remove_partition(&self, topic: &str, id: TopicIdPartition) -> Result<(), TierError> {
-        let folder = partition_folder(self.broker.cluster_id(), topic, id.partition, id.topic_id);
+        let folder = partition_folder(self.replicas.node().cluster_id(), topic, id.partition, id.topic_id);
         self.state.store.remove_folder(&folder).await?;
         self.write(id, &self.author(topic, id).partition_removed()).await
     }
@@ -55,7 +55,7 @@ impl Tier {
     /// The first sweep also tells the operator at once whether the store can be reached.
     pub(super) async fn sweep_for_ever(self) {
         loop {
-            match self.state.store.folders(self.broker.cluster_id()).await {
+            match self.state.store.folders(self.replicas.node().cluster_id()).await {
                 Ok(folders) => self.sweep(folders).await,
                 Err(error) => tracing::error!(
                     "the remote store cannot be reached, so segments stay on the local disk; \
@@ -71,7 +71,7 @@ impl Tier {
         let _ = self.catch_up_all().await;
         for name in folders {
             let Some((partition, topic_id)) = parse_partition_folder(&name) else { continue };
-            let folder = format!("{}/{name}", self.broker.cluster_id());
+            let folder = format!("{}/{name}", self.replicas.node().cluster_id());
             if let Err(error) = self.sweep_partition(&folder, TopicIdPartition { topic_id, partition }).await
             {
                 return tracing::warn!("the sweep of the remote store stops until next time: {error}");
@@ -84,12 +84,12 @@ impl Tier {
         let (store, replay) = (&self.state.store, &self.state.replay);
         let was_removed = {
             let catalog = &replay.lock().catalog;
-            catalog.home(id).is_none() && catalog.is_deleted(id, &self.broker.image())
+            catalog.home(id).is_none() && catalog.is_deleted(id, &self.replicas.node().image())
         };
         if was_removed {
             return Ok(store.remove_folder(folder).await?);
         }
-        let Some(log_start) = led(&self.broker.hosted(), id).map(|it| it.log_start_offset()) else {
+        let Some(log_start) = led(&self.replicas.hosted(), id).map(|it| it.log_start_offset()) else {
             return Ok(());
         };
         let is_orphan = |name: &String| {
@@ -113,7 +113,7 @@ impl Tier {
 
     /// Deletes the records of segments that are long gone, so that a start does not take ever longer.
     fn trim_metadata_topic(&self) {
-        let hosted = self.broker.hosted();
+        let hosted = self.replicas.hosted();
         for partition in hosted.by_name(METADATA_TOPIC).into_iter().flat_map(|topic| topic.partitions()) {
             let needed_from = self.state.replay.lock().catalog.needed_from(partition.index());
             // This fails on a follower, and while there are few records.

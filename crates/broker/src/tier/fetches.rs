@@ -21,7 +21,6 @@ use tokio::time::Instant;
 
 use super::counters::Figure;
 use super::{Tier, TierError, id_of};
-use crate::broker::Broker;
 use crate::environment::Place;
 use crate::limits::{TIER_FETCH_BYTES_MAX, TIER_RETRY_MS, TIER_UNCLAIMED_MS_MAX};
 use crate::replicas::partition::{FetchedPartition, Isolation, Partition, Reader};
@@ -33,7 +32,8 @@ pub(crate) struct RemoteWish<'a> {
     pub(crate) reader: Reader,
     /// The bytes left in the response; `None` if it is empty and takes a batch of any size.
     pub(crate) room: Option<usize>,
-    pub(crate) broker: &'a Arc<Broker>,
+    /// `None` without tiered storage.
+    pub(crate) tier: Option<&'a Tier>,
     /// Notified when a read has ended.
     pub(crate) woken: Option<&'a Arc<Notify>>,
 }
@@ -91,9 +91,9 @@ impl RemoteWish<'_> {
             bytes_max: self.wanted.max_bytes.clamp(0, TIER_FETCH_BYTES_MAX),
             is_read_committed,
         };
-        let outcome = match Tier::of(self.broker) {
+        let outcome = match self.tier {
             _ if key.offset >= end_offset || self.room == Some(0) => None,
-            Some(tier) => self.claim(tier, partition, key, end_offset),
+            Some(tier) => self.claim(tier.clone(), partition, key, end_offset),
             None => Some(Outcome::Failed),
         };
         fetched.is_remote = outcome.is_none() && key.offset < end_offset;
@@ -136,7 +136,8 @@ impl RemoteWish<'_> {
                     fetches.reads.insert(key, Read::Running(waiter.into_iter().collect()));
                     fetches.started += 1;
                     let (place, partition) = (Place::Worker(fetches.started), partition.clone());
-                    self.broker.environment().spawn(place, move || tier.run_read(partition, key, end_offset));
+                    let environment = tier.replicas.node().environment().clone();
+                    environment.spawn(place, move || tier.run_read(partition, key, end_offset));
                 }
             }
         }
@@ -183,7 +184,8 @@ impl Tier {
         };
         drop(slot);
         let length: usize = batches.pieces.iter().map(Bytes::len).sum();
-        let waited_ms = self.state.fetch_quota.spend(length as u64, &*self.broker.environment().clock).await;
+        let waited_ms =
+            self.state.fetch_quota.spend(length as u64, &*self.replicas.node().environment().clock).await;
         self.count(partition, Figure::FetchThrottleMs, waited_ms);
         self.count(partition, Figure::FetchBytes, length as u64);
         let slice = FileSlice { source: Arc::new(Pieces(batches.pieces)), position: 0, length };

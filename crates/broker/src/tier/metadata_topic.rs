@@ -117,10 +117,15 @@ pub(crate) fn new_metadata_topic(config: &RemoteConfig) -> CreatableTopic<'stati
 impl Tier {
     /// Returns whether the topic exists now.
     pub(super) async fn create_metadata_topic(&self) -> bool {
-        if self.broker.image().topics.by_name(METADATA_TOPIC).is_some() {
+        if self.replicas.node().image().topics.by_name(METADATA_TOPIC).is_some() {
             return true;
         }
-        let is_created = self.broker.create_topics(vec![new_metadata_topic(&self.config())]).await.is_empty();
+        let is_created = self
+            .replicas
+            .controller_client()
+            .create_topics(vec![new_metadata_topic(&self.config())])
+            .await
+            .is_empty();
         if !is_created {
             tracing::warn!(
                 "nothing is tiered until {METADATA_TOPIC} exists; in a small cluster, lower \
@@ -133,7 +138,7 @@ impl Tier {
     /// Replays all partitions to their ends. A leader that does not answer holds up only its own.
     pub(super) async fn catch_up_all(&self) -> Result<(), TierError> {
         let mut by_leader: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
-        if let Some(topic) = self.broker.image().topics.by_name(METADATA_TOPIC) {
+        if let Some(topic) = self.replicas.node().image().topics.by_name(METADATA_TOPIC) {
             topic
                 .partitions()
                 .for_each(|(index, state)| by_leader.entry(state.leader).or_default().push(index));
@@ -208,7 +213,7 @@ impl Tier {
     }
 
     pub(super) fn author<'a>(&self, topic: &'a str, partition: TopicIdPartition) -> Author<'a> {
-        Author { topic, partition, broker_id: self.broker.node_id(), now_ms: self.now_ms() }
+        Author { topic, partition, broker_id: self.replicas.node().node_id(), now_ms: self.now_ms() }
     }
 
     /// Writes records about a partition and reads them back. After an error they may be written all the same.
@@ -241,7 +246,7 @@ impl Tier {
     /// Looks a partition up. A topic that was created anew empties the catalog.
     fn home(&self, index: i32) -> Result<Home, TierError> {
         let mut replay = self.state.replay.lock();
-        let image = self.broker.image();
+        let image = self.replicas.node().image();
         let topic =
             image.topics.by_name(METADATA_TOPIC).ok_or(Metadata(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION))?;
         if replay.topic_id != topic.id {
@@ -250,8 +255,8 @@ impl Tier {
         replay.partition_count = topic.partition_count();
         let state = topic.partition(index).filter(|state| state.has_leader());
         let state = state.ok_or(Metadata(ErrorCode::LEADER_NOT_AVAILABLE))?;
-        let led =
-            (state.leader == self.broker.node_id()).then(|| self.broker.partition_by_id(topic.id, index));
+        let led = (state.leader == self.replicas.node().node_id())
+            .then(|| self.replicas.partition_by_id(topic.id, index));
         let led = led.transpose().map_err(Metadata)?;
         Ok(Home { topic_id: topic.id, index, leader_id: state.leader, leader_epoch: state.leader_epoch, led })
     }

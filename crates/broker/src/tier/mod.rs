@@ -31,11 +31,11 @@ use tokio::sync::{Notify, Semaphore};
 pub(crate) use fetches::RemoteWish;
 pub(crate) use metadata_topic::new_metadata_topic;
 
-use crate::broker::Broker;
 use crate::environment::{ExecutorStopped, Place};
 use crate::limits::{TIER_DISK_JOBS_MAX, TIER_PEER_WAIT_MS_MAX, TIER_RETRY_MS, TIER_UNCLAIMED_MS_MAX};
 use crate::peers::PeerError;
 use crate::replicas::partition::Partition;
+use crate::replicas::{Replicas, StartFromTier};
 use cache::Cache;
 use counters::Counters;
 use throttles::{Quota, Slots};
@@ -129,6 +129,13 @@ impl TierState {
         state
     }
 
+    /// Returns what fetchers call when their leader has an offset only in the store.
+    pub(crate) fn follower_start(self: Arc<Self>) -> StartFromTier {
+        Box::new(move |replicas, partition, asked| {
+            Tier::new(replicas.clone(), self.clone()).start_follower(partition, asked)
+        })
+    }
+
     /// Follows the settings that can change while the broker runs.
     pub(crate) fn configure(&self, config: RemoteConfig) {
         self.copies.resize(config.copiers);
@@ -145,17 +152,17 @@ impl TierState {
     }
 }
 
-/// A broker that has tiered storage.
+/// Tiered storage at work on the replicas of a broker.
 #[derive(Clone)]
 pub(crate) struct Tier {
-    broker: Arc<Broker>,
+    replicas: Arc<Replicas>,
     state: Arc<TierState>,
 }
 
 /// Starts the rounds, or says which topics lack them.
-pub(crate) fn start(broker: &Arc<Broker>) {
-    let Some(tier) = Tier::of(broker) else {
-        for topic in broker.hosted().topics().filter(|topic| topic.partitions().take(1).any(is_tiered)) {
+pub(crate) fn start(replicas: &Replicas, tier: Option<Tier>) {
+    let Some(tier) = tier else {
+        for topic in replicas.hosted().topics().filter(|topic| topic.partitions().take(1).any(is_tiered)) {
             tracing::error!(
                 "topic {} is tiered: its remote records can neither be read nor expire \
                  until remote.log.storage.system.enable=true and klamm.remote.store are set",
@@ -165,7 +172,7 @@ pub(crate) fn start(broker: &Arc<Broker>) {
         return;
     };
     tier.spawn(Job::Sweep, Tier::sweep_for_ever);
-    broker.environment().spawn(Place::Control, move || async move {
+    replicas.node().environment().spawn(Place::Control, move || async move {
         loop {
             let interval = Duration::from_millis(tier.config().task_interval_ms as u64);
             let pause = interval.min(Duration::from_millis(TIER_RETRY_MS));
@@ -177,9 +184,12 @@ pub(crate) fn start(broker: &Arc<Broker>) {
 }
 
 impl Tier {
-    /// `None` without `remote.log.storage.system.enable`.
-    pub(crate) fn of(broker: &Arc<Broker>) -> Option<Self> {
-        Some(Self { state: broker.tier.clone()?, broker: broker.clone() })
+    pub(crate) fn new(replicas: Arc<Replicas>, state: Arc<TierState>) -> Self {
+        Self { replicas, state }
+    }
+
+    pub(crate) fn state(&self) -> &TierState {
+        &self.state
     }
 
     pub(crate) fn config(&self) -> Arc<RemoteConfig> {
@@ -187,7 +197,7 @@ impl Tier {
     }
 
     async fn round(&self) {
-        let hosted = self.broker.hosted.load_full();
+        let hosted = self.replicas.hosted().clone();
         let tiered = hosted.topics().filter(|topic| topic.partitions().take(1).any(is_tiered));
         let mut due: Vec<_> = tiered.flat_map(|topic| topic.partitions().cloned()).collect();
         if !due.is_empty() && !self.create_metadata_topic().await {
@@ -217,7 +227,7 @@ impl Tier {
     ) {
         if self.state.running.lock().insert(job) {
             let tier = self.clone();
-            self.broker.environment().spawn(Place::Control, move || async move {
+            self.replicas.node().environment().spawn(Place::Control, move || async move {
                 work(tier.clone()).await;
                 tier.state.running.lock().remove(&job);
             });
@@ -230,25 +240,25 @@ impl Tier {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, TierError> {
         let _turn = self.state.disk_jobs.acquire().await;
-        Ok(self.broker.environment().blocking(work).await?)
+        Ok(self.replicas.node().environment().blocking(work).await?)
     }
 
     async fn ask<R: Request>(&self, broker_id: i32, request: &R) -> Result<R::Response<'static>, TierError> {
-        let address = self.broker.peer_address(broker_id);
+        let address = self.replicas.node().peer_address(broker_id);
         let (host, port) = address.ok_or(TierError::Leader(ErrorCode::BROKER_NOT_AVAILABLE))?;
-        Ok(self.broker.peers().call(&host, port, request, self.patience()).await?)
+        Ok(self.replicas.peers().call(&host, port, request, self.patience()).await?)
     }
 
     fn patience(&self) -> Duration {
-        self.broker.request_timeout().min(Duration::from_millis(TIER_PEER_WAIT_MS_MAX))
+        self.replicas.node().request_timeout().min(Duration::from_millis(TIER_PEER_WAIT_MS_MAX))
     }
 
     fn now_ms(&self) -> i64 {
-        self.broker.environment().clock.now_ms()
+        self.replicas.node().environment().clock.now_ms()
     }
 
     fn objects(&self, partition: &Partition, segment: &RemoteSegment) -> SegmentObjects {
-        segment_objects(self.broker.cluster_id(), partition.topic(), id_of(partition), segment)
+        segment_objects(self.replicas.node().cluster_id(), partition.topic(), id_of(partition), segment)
     }
 }
 

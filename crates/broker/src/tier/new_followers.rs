@@ -95,7 +95,7 @@ impl Tier {
         };
         let topics =
             vec![OffsetForLeaderTopic { topic: (&**partition.topic()).into(), partitions: vec![wanted] }];
-        let request = OffsetForLeaderEpochRequest { replica_id: self.broker.node_id(), topics };
+        let request = OffsetForLeaderEpochRequest { replica_id: self.replicas.node().node_id(), topics };
         let response = self.ask(partition.leadership().leader_id, &request).await?;
         let end = only(response.topics.iter().flat_map(|topic| &topic.partitions))?;
         end.error_code.check().map_err(TierError::Leader)?;
@@ -113,7 +113,7 @@ impl Tier {
             current_leader_epoch: asked.leader_epoch,
             timestamp,
         };
-        let (leader_id, replica_id) = (partition.leadership().leader_id, self.broker.node_id());
+        let (leader_id, replica_id) = (partition.leadership().leader_id, self.replicas.node().node_id());
         self.list_offset(leader_id, replica_id, partition.topic(), wanted).await?.map_err(TierError::Leader)
     }
 }

@@ -14,9 +14,9 @@ use klamm_replica::tier::{
 
 use super::counters::Figure;
 use super::{Tier, TierError, epochs_of, id_of};
+use crate::environment::random_uuid;
 use crate::limits::TIER_REQUESTS_PER_REPLICA_MAX;
 use crate::replicas::partition::{Leadership, Partition};
-use crate::server::storage::random_uuid;
 
 /// Works until there is nothing to do or something fails. The next round starts anew.
 pub(super) async fn run(tier: Tier, partition: Arc<Partition>) {
@@ -26,7 +26,7 @@ pub(super) async fn run(tier: Tier, partition: Arc<Partition>) {
         Err(TierError::Storage(error)) if error.source.kind() == std::io::ErrorKind::NotFound => {
             tracing::info!("{}: tiered storage tries again: {error}", partition.name());
         }
-        Err(TierError::Storage(error)) => tier.broker.note_storage_error(&error),
+        Err(TierError::Storage(error)) => tier.replicas.note_storage_error(&error),
         Err(error) => tracing::warn!("{}: tiered storage tries again: {error}", partition.name()),
     }
 }
@@ -66,8 +66,12 @@ impl<'a> Step<'a> {
     async fn decide(tier: &'a Tier, partition: &'a Partition) -> Result<(Self, Plan), TierError> {
         let (leadership, policy, metadata_offset) = {
             // Partitions follow an image before it is published. The offset must be that of the leadership.
-            let _following = tier.broker.following.lock().await;
-            (partition.leadership(), policy(&partition.config()), tier.broker.image().provenance.last_offset)
+            let _following = tier.replicas.hold_metadata().await;
+            (
+                partition.leadership(),
+                policy(&partition.config()),
+                tier.replicas.node().image().provenance.last_offset,
+            )
         };
         let (log, now_ms) = (Arc::clone(&partition.log()), tier.now_ms());
         let looked_at = log.clone();
@@ -92,7 +96,7 @@ impl<'a> Step<'a> {
         let is_same = (now.is_here, now.leader_epoch) == (then.is_here, then.leader_epoch)
             && now.leader_epoch >= 0
             && policy(&self.partition.config()) == self.policy
-            && !*self.tier.broker.stopping.borrow();
+            && !self.tier.replicas.node().is_stopping();
         is_same.then_some(()).ok_or(TierError::Outdated)
     }
 
@@ -164,7 +168,7 @@ impl<'a> Step<'a> {
         let closed = tier.on_disk(move || log.closed_segment(&seen, offsets)).await??;
         let closed = Arc::new(closed.ok_or(TierError::Outdated)?);
         let segment = RemoteSegment {
-            id: random_uuid(tier.broker.environment()),
+            id: random_uuid(tier.replicas.node().environment()),
             offsets: local.offsets.clone(),
             max_timestamp: local.max_timestamp,
             epochs: self.local.lineage().within(&local.offsets),
@@ -195,7 +199,7 @@ impl<'a> Step<'a> {
     ) -> Result<(), TierError> {
         let (state, key) = (&self.tier.state, objects.key(file, range.start));
         let _slot = state.uploads.take().await;
-        let clock = &*self.tier.broker.environment().clock;
+        let clock = &*self.tier.replicas.node().environment().clock;
         self.count(Figure::CopyThrottleMs, state.copy_quota.spend(range.end - range.start, clock).await);
         self.check_unchanged()?;
         let content = self.tier.on_disk(move || closed.read(file, range)).await??;

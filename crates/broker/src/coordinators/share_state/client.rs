@@ -15,11 +15,11 @@ use klamm_protocol::messages::{
 use klamm_protocol::{ErrorCode, Request};
 
 use super::ShareStateRequest;
-use crate::broker::Broker;
-use crate::coordinators::internal_topics::SHARE_GROUP_STATE;
+use crate::coordinators::Coordinators;
+use crate::internal_topics::SHARE_GROUP_STATE;
 use crate::limits::{SHARE_COORDINATOR_ATTEMPTS_MAX, SHARE_COORDINATOR_RETRY_MS_MIN};
 
-impl Broker {
+impl Coordinators {
     /// Asks the share coordinator, and looks for it again while it moves, loads or cannot be reached.
     ///
     /// # Errors
@@ -46,20 +46,23 @@ impl Broker {
         key: &ShareStateKey,
         request: &ShareStateRequest,
     ) -> ShareStateResult {
-        if self.image().topics.by_name(SHARE_GROUP_STATE).is_none() {
+        if self.node().image().topics.by_name(SHARE_GROUP_STATE).is_none() {
             self.create_topics_automatically(vec![SHARE_GROUP_STATE.to_owned()]).await;
         }
-        let index = self.share_states().partition_for(&key.coordinator_key(), &self.image());
+        let index = self.share_states().partition_for(&key.coordinator_key(), &self.node().image());
         let (leader_id, endpoint) = {
-            let image = self.image();
+            let image = self.node().image();
             let topic =
                 image.topics.by_name(SHARE_GROUP_STATE).ok_or(ErrorCode::COORDINATOR_NOT_AVAILABLE)?;
             let leader_id = topic.partition(index).map_or(-1, |partition| partition.leader);
             let leader = image.cluster.broker(leader_id);
-            (leader_id, leader.and_then(|leader| leader.endpoint(self.fetchers().listener())).cloned())
+            (
+                leader_id,
+                leader.and_then(|leader| leader.endpoint(self.node().inter_broker_listener())).cloned(),
+            )
         };
-        if leader_id == self.node_id() {
-            return self.share_states().call(self, key, request).await;
+        if leader_id == self.node().node_id() {
+            return self.share_states().call(self.node(), key, request).await;
         }
         let endpoint = endpoint.ok_or(ErrorCode::COORDINATOR_NOT_AVAILABLE)?;
         self.ask_other_share_coordinator(&endpoint.host, endpoint.port, key, request).await
@@ -122,8 +125,8 @@ impl Broker {
         (host, port): (&str, u16),
         request: R,
     ) -> Result<R::Response<'static>, ErrorCode> {
-        let patience = Duration::from_millis(self.config().request_timeout_ms.max(1) as u64);
-        self.peers().call(host, port, &request, patience).await.map_err(|error| {
+        let patience = Duration::from_millis(self.node().config().request_timeout_ms.max(1) as u64);
+        self.replicas().peers().call(host, port, &request, patience).await.map_err(|error| {
             tracing::debug!("a share coordinator does not answer: {error}");
             ErrorCode::COORDINATOR_NOT_AVAILABLE
         })

@@ -13,9 +13,9 @@ use klamm_records::{AcceptedBatch, BatchBuilder, NewRecord};
 pub(crate) use request::ShareStateRequest;
 
 use super::driver::{Coordinator, Reply, moment};
-use super::internal_topics::SHARE_GROUP_STATE;
 use super::machine::{Answers, Machine, Step};
-use crate::broker::Broker;
+use crate::internal_topics::SHARE_GROUP_STATE;
+use crate::node::Node;
 
 /// Keeps how far share groups are.
 pub(crate) type ShareCoordinator = Coordinator<ShareStateShard>;
@@ -24,17 +24,17 @@ impl ShareCoordinator {
     /// Hands a request to the machine that keeps the state.
     pub(crate) async fn call(
         &self,
-        broker: &Broker,
+        node: &Node,
         key: &ShareStateKey,
         request: &ShareStateRequest,
     ) -> ShareStateResult {
         let (index, exists) = {
-            let image = broker.image();
+            let image = node.image();
             let topic = image.topics.by_id(key.topic_id);
             let exists = topic.is_some_and(|topic| topic.partition(key.partition).is_some());
             (self.partition_for(&key.coordinator_key(), &image), exists)
         };
-        let now = moment(broker.environment());
+        let now = moment(node.environment());
         let reply = self.request(index, now, |shard, id| {
             let context = RequestContext { request: id, api_version: 0, client_id: "", client_host: "", now };
             request.apply(shard, &context, key, exists).into()

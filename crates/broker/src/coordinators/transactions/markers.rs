@@ -21,11 +21,10 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::Reply;
-use crate::broker::Broker;
 use crate::coordinators::driver::moment;
-use crate::coordinators::groups;
-use crate::coordinators::internal_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE};
+use crate::coordinators::{Coordinators, groups};
 use crate::environment::Place;
+use crate::internal_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use crate::replicas::partition::{AppendError, Appended, Partition};
 
 /// How long to wait before a shard that still loads is asked again.
@@ -33,22 +32,26 @@ const LOADING_PAUSE: Duration = Duration::from_millis(50);
 
 /// Sends the markers of a partition that this broker has begun to lead, for as long as it does. Only
 /// partitions of `__transaction_state` have any.
-pub(crate) fn send_for(broker: &Arc<Broker>, partition: &Partition) {
+pub(crate) fn send_for(coordinators: &Arc<Coordinators>, partition: &Partition) {
     if &**partition.topic() == TRANSACTION_STATE {
-        let (sending, index) = (broker.clone(), partition.index());
-        broker.environment().spawn(Place::Control, move || async move { run(&sending, index).await });
+        let (sending, index) = (coordinators.clone(), partition.index());
+        coordinators
+            .node()
+            .environment()
+            .spawn(Place::Control, move || async move { run(&sending, index).await });
     }
 }
 
-async fn run(broker: &Arc<Broker>, partition: i32) {
+async fn run(coordinators: &Arc<Coordinators>, partition: i32) {
     loop {
-        let now = moment(broker.environment());
-        let reply = broker.transactions().call(now, partition, |shard, context| shard.take_markers(context));
+        let now = moment(coordinators.node().environment());
+        let reply =
+            coordinators.transactions().call(now, partition, |shard, context| shard.take_markers(context));
         match wait(reply).await {
             Some(TransactionResponse::Markers(Ok(markers))) => {
-                let sending = broker.clone();
+                let sending = coordinators.clone();
                 let send = move || async move { send(&sending, partition, markers).await };
-                broker.environment().spawn(Place::Control, send);
+                coordinators.node().environment().spawn(Place::Control, send);
             }
             Some(TransactionResponse::Markers(Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS))) => {
                 tokio::time::sleep(LOADING_PAUSE).await;
@@ -75,19 +78,19 @@ struct Sent {
 
 /// Sends markers to all leaders at the same time, and tells the shard of each transaction as soon as its last
 /// leader has answered: a broker that hangs holds up no others.
-async fn send(broker: &Arc<Broker>, partition: i32, markers: Vec<TransactionMarkers>) {
-    let by_leader = Shipments::sort(&broker.image(), markers);
+async fn send(coordinators: &Arc<Coordinators>, partition: i32, markers: Vec<TransactionMarkers>) {
+    let by_leader = Shipments::sort(&coordinators.node().image(), markers);
     let mut sent = by_leader.sent;
     let (done, mut answers) = mpsc::unbounded_channel();
     for (leader_id, markers) in by_leader.markers {
-        let (sending, done) = (broker.clone(), done.clone());
-        broker.environment().spawn(Place::Control, move || async move {
+        let (sending, done) = (coordinators.clone(), done.clone());
+        coordinators.node().environment().spawn(Place::Control, move || async move {
             let results = write_at(&sending, leader_id, &markers).await;
             let _ = done.send((markers, results));
         });
     }
     drop(done);
-    report(broker, partition, take_complete(&mut sent)).await;
+    report(coordinators, partition, take_complete(&mut sent)).await;
     while let Some((markers, results)) = answers.recv().await {
         for marker in &markers {
             let producer = (marker.producer_id, marker.producer_epoch);
@@ -96,7 +99,7 @@ async fn send(broker: &Arc<Broker>, partition: i32, markers: Vec<TransactionMark
             let written = results.iter().filter(|result| result.producer_id == marker.producer_id);
             sent.outcome.written.extend(written.flat_map(written_partitions));
         }
-        report(broker, partition, take_complete(&mut sent)).await;
+        report(coordinators, partition, take_complete(&mut sent)).await;
     }
 }
 
@@ -106,13 +109,14 @@ fn take_complete(sent: &mut BTreeMap<(i64, i16), Sent>) -> Vec<WrittenMarkers> {
     complete.map(|(_, sent)| sent.outcome).collect()
 }
 
-async fn report(broker: &Arc<Broker>, partition: i32, outcomes: Vec<WrittenMarkers>) {
+async fn report(coordinators: &Arc<Coordinators>, partition: i32, outcomes: Vec<WrittenMarkers>) {
     if outcomes.is_empty() {
         return;
     }
-    let now = moment(broker.environment());
-    let reply =
-        broker.transactions().call(now, partition, |shard, context| shard.markers_written(context, outcomes));
+    let now = moment(coordinators.node().environment());
+    let reply = coordinators
+        .transactions()
+        .call(now, partition, |shard, context| shard.markers_written(context, outcomes));
     wait(reply).await;
 }
 
@@ -189,16 +193,21 @@ fn written_partitions(result: &WritableTxnMarkerResult<'_>) -> Vec<(Box<str>, i3
 
 /// Has a broker write markers; no results if it cannot be reached.
 async fn write_at(
-    broker: &Arc<Broker>,
+    coordinators: &Arc<Coordinators>,
     leader_id: i32,
     markers: &[WritableTxnMarker<'static>],
 ) -> Vec<WritableTxnMarkerResult<'static>> {
-    if leader_id == broker.node_id() {
-        return write_here(broker, markers).await;
+    if leader_id == coordinators.node().node_id() {
+        return write_here(coordinators, markers).await;
     }
-    let Some((host, port)) = broker.peer_address(leader_id) else { return Vec::new() };
+    let Some((host, port)) = coordinators.node().peer_address(leader_id) else { return Vec::new() };
     let request = WriteTxnMarkersRequest { markers: markers.to_vec() };
-    match broker.peers().call(&host, port, &request, broker.request_timeout()).await {
+    match coordinators
+        .replicas()
+        .peers()
+        .call(&host, port, &request, coordinators.node().request_timeout())
+        .await
+    {
         Ok(response) => response.markers,
         Err(error) => {
             tracing::info!("transaction markers are sent to broker {leader_id} again: {error}");
@@ -209,10 +218,10 @@ async fn write_at(
 
 /// Writes markers to partitions that are led here, and waits until they are committed.
 pub(crate) async fn write_here(
-    broker: &Arc<Broker>,
+    coordinators: &Arc<Coordinators>,
     markers: &[WritableTxnMarker<'_>],
 ) -> Vec<WritableTxnMarkerResult<'static>> {
-    let deadline = Instant::now() + broker.request_timeout();
+    let deadline = Instant::now() + coordinators.node().request_timeout();
     // All are appended before the first is waited for.
     let mut results = Vec::with_capacity(markers.len());
     let mut waits = Vec::new();
@@ -221,7 +230,7 @@ pub(crate) async fn write_here(
         for (topic_at, topic) in marker.topics.iter().enumerate() {
             let mut partitions = Vec::with_capacity(topic.partition_indexes.len());
             for (at, &partition_index) in topic.partition_indexes.iter().enumerate() {
-                let (error_code, wait) = match append(broker, marker, &topic.name, partition_index) {
+                let (error_code, wait) = match append(coordinators, marker, &topic.name, partition_index) {
                     Ok(wait) => (ErrorCode::NONE, wait),
                     Err(error) => (error, None),
                 };
@@ -259,7 +268,7 @@ impl Wait {
 }
 
 fn append(
-    broker: &Arc<Broker>,
+    coordinators: &Arc<Coordinators>,
     marker: &WritableTxnMarker<'_>,
     topic: &str,
     index: i32,
@@ -268,7 +277,7 @@ fn append(
     let end =
         EndTxnMarker { committed: marker.transaction_result, coordinator_epoch: marker.coordinator_epoch };
     let is_v2 = marker.transaction_version >= 2;
-    let partition = broker.partition_by_name(topic, index)?;
+    let partition = coordinators.replicas().partition_by_name(topic, index)?;
     if topic == CONSUMER_OFFSETS {
         // The coordinator of the groups has to know in which order offsets and markers are in its log.
         let marker = EndMarker {
@@ -278,10 +287,10 @@ fn append(
             is_commit: marker.transaction_result,
             transaction_version: i16::from(marker.transaction_version),
         };
-        let now = moment(broker.environment());
-        return Ok(Some(Wait::Group(broker.groups().end_transaction(now, index, marker))));
+        let now = moment(coordinators.node().environment());
+        return Ok(Some(Wait::Group(coordinators.groups().end_transaction(now, index, marker))));
     }
-    let now_ms = broker.environment().clock.now_ms();
+    let now_ms = coordinators.node().environment().clock.now_ms();
     let appended = match partition.append_marker(producer, end, is_v2, now_ms) {
         // The transactions in a copy are the source's. This cluster's coordinator has nothing to end there.
         Err(AppendError::ReadOnlyCopy { .. }) => return Ok(None),

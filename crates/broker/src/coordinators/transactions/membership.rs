@@ -16,9 +16,9 @@ use klamm_protocol::messages::add_partitions_to_txn_request::{
 use tokio::time::{Instant, timeout_at};
 
 use super::{error_of, markers};
-use crate::broker::Broker;
+use crate::coordinators::Coordinators;
 use crate::coordinators::driver::moment;
-use crate::coordinators::internal_topics::TRANSACTION_STATE;
+use crate::internal_topics::TRANSACTION_STATE;
 use crate::peers::PeerError;
 
 /// The transaction version that producers speak whose partitions are added by the broker.
@@ -38,12 +38,13 @@ pub(crate) struct Membership {
 impl Membership {
     /// Asks the coordinator. Returns an error code for each partition, in their order. While the producer's
     /// last transaction still ends, its next one waits a little here: its client would wait longer.
-    pub(crate) async fn confirm(&self, broker: &Arc<Broker>) -> Vec<ErrorCode> {
-        let deadline = retry_deadline(broker);
-        let pause =
-            Duration::from_millis(broker.config().add_partitions_to_txn_retry_backoff_ms.max(0) as u64);
+    pub(crate) async fn confirm(&self, coordinators: &Arc<Coordinators>) -> Vec<ErrorCode> {
+        let deadline = retry_deadline(coordinators);
+        let pause = Duration::from_millis(
+            coordinators.node().config().add_partitions_to_txn_retry_backoff_ms.max(0) as u64,
+        );
         loop {
-            let confirmed = self.ask(broker).await;
+            let confirmed = self.ask(coordinators).await;
             let is_ending = confirmed.contains(&ErrorCode::CONCURRENT_TRANSACTIONS);
             if !self.adds || !is_ending || Instant::now() >= deadline {
                 return confirmed;
@@ -52,13 +53,15 @@ impl Membership {
         }
     }
 
-    async fn ask(&self, broker: &Arc<Broker>) -> Vec<ErrorCode> {
-        let partition = broker.transaction_partition(&self.transactional_id);
-        let image = broker.image().clone();
+    async fn ask(&self, coordinators: &Arc<Coordinators>) -> Vec<ErrorCode> {
+        let partition = coordinators.transaction_partition(&self.transactional_id);
+        let image = coordinators.node().image().clone();
         let state = image.topics.by_name(TRANSACTION_STATE).and_then(|topic| topic.partition(partition));
         match state.map(|state| state.leader) {
-            Some(leader) if leader == broker.node_id() => self.ask_here(broker, partition).await,
-            Some(leader) => self.ask_at(broker, leader).await,
+            Some(leader) if leader == coordinators.node().node_id() => {
+                self.ask_here(coordinators, partition).await
+            }
+            Some(leader) => self.ask_at(coordinators, leader).await,
             None => self.all(ErrorCode::COORDINATOR_NOT_AVAILABLE),
         }
     }
@@ -67,7 +70,7 @@ impl Membership {
         vec![error; self.partitions.len()]
     }
 
-    async fn ask_here(&self, broker: &Arc<Broker>, partition: i32) -> Vec<ErrorCode> {
+    async fn ask_here(&self, coordinators: &Arc<Coordinators>, partition: i32) -> Vec<ErrorCode> {
         let producer = TransactionalProducer {
             transactional_id: &self.transactional_id,
             producer_id: self.producer_id,
@@ -75,15 +78,18 @@ impl Membership {
         };
         let partitions = self.partitions.iter().map(|(topic, index)| (topic.as_str(), *index));
         if !self.adds {
-            let verified =
-                broker.transactions().read(partition, |shard| shard.verify_partitions(&producer, partitions));
+            let verified = coordinators
+                .transactions()
+                .read(partition, |shard| shard.verify_partitions(&producer, partitions));
             return verified.unwrap_or_else(|error| self.all(error));
         }
-        self.all(add_here(broker, &producer, partitions, ADDING_VERSION, retry_deadline(broker)).await)
+        self.all(
+            add_here(coordinators, &producer, partitions, ADDING_VERSION, retry_deadline(coordinators)).await,
+        )
     }
 
-    async fn ask_at(&self, broker: &Arc<Broker>, leader_id: i32) -> Vec<ErrorCode> {
-        let Some((host, port)) = broker.peer_address(leader_id) else {
+    async fn ask_at(&self, coordinators: &Arc<Coordinators>, leader_id: i32) -> Vec<ErrorCode> {
+        let Some((host, port)) = coordinators.node().peer_address(leader_id) else {
             return self.all(ErrorCode::COORDINATOR_NOT_AVAILABLE);
         };
         let topics =
@@ -102,7 +108,12 @@ impl Membership {
             transactions: vec![transaction],
             ..AddPartitionsToTxnRequest::default()
         };
-        let response = match broker.peers().call(&host, port, &request, broker.request_timeout()).await {
+        let response = match coordinators
+            .replicas()
+            .peers()
+            .call(&host, port, &request, coordinators.node().request_timeout())
+            .await
+        {
             Ok(response) if response.error_code.is_error() => return self.all(response.error_code),
             Ok(response) => response,
             // A broker of an old version knows no such question.
@@ -128,8 +139,8 @@ impl Membership {
 }
 
 /// Returns the time until which a request may wait for its producer's last transaction to end.
-pub(crate) fn retry_deadline(broker: &Broker) -> Instant {
-    let config = broker.config();
+pub(crate) fn retry_deadline(coordinators: &Coordinators) -> Instant {
+    let config = coordinators.node().config();
     let patience_ms = config.add_partitions_to_txn_retry_backoff_max_ms.min(config.request_timeout_ms);
     Instant::now() + Duration::from_millis(patience_ms.max(0) as u64)
 }
@@ -140,19 +151,21 @@ pub(crate) fn retry_deadline(broker: &Broker) -> Instant {
 /// The request waits for them until `deadline`, because CONCURRENT_TRANSACTIONS would cost the
 /// producer a back-off of 20 ms or more in every transaction.
 pub(crate) async fn add_here<'p>(
-    broker: &Broker,
+    coordinators: &Coordinators,
     producer: &TransactionalProducer<'_>,
     partitions: impl IntoIterator<Item = (&'p str, i32)> + Clone,
     client_version: i16,
     deadline: Instant,
 ) -> ErrorCode {
-    let at = broker.transaction_partition(producer.transactional_id);
-    let commits = broker.transactions().commits(at);
+    let at = coordinators.transaction_partition(producer.transactional_id);
+    let commits = coordinators.transactions().commits(at);
     loop {
         let committed = commits.notified();
-        let reply = broker.transactions().call(moment(broker.environment()), at, |shard, context| {
-            shard.add_partitions(context, producer, partitions.clone(), client_version)
-        });
+        let reply = coordinators.transactions().call(
+            moment(coordinators.node().environment()),
+            at,
+            |shard, context| shard.add_partitions(context, producer, partitions.clone(), client_version),
+        );
         let error = markers::wait(reply).await.map_or(ErrorCode::NOT_COORDINATOR, error_of);
         if error != ErrorCode::CONCURRENT_TRANSACTIONS || Instant::now() >= deadline {
             return error;

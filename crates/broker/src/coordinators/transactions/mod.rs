@@ -19,8 +19,8 @@ use klamm_protocol::{DecodeError, EncodeError, ErrorCode, Writer};
 use klamm_records::{AcceptedBatch, BatchBuilder, NewRecord};
 
 use super::driver::{self, Coordinator};
-use super::internal_topics::TRANSACTION_STATE;
 use super::machine::{self, Answers, Machine};
+use crate::internal_topics::TRANSACTION_STATE;
 
 /// Coordinates transactions.
 pub(crate) type TransactionCoordinator = Coordinator<TransactionShard>;

@@ -14,7 +14,15 @@ use self::pushes::{Push, Pushes};
 pub(crate) use self::subscriptions::Subscription;
 use self::subscriptions::Subscriptions;
 use super::exposition::{Page, shortened};
-use crate::connections::request::RequestContext;
+use crate::node::Node;
+use crate::security::peer::Peer;
+
+/// The client that sent a request, and the node that got it.
+pub(crate) struct Pusher<'r> {
+    pub(crate) node: &'r Node,
+    pub(crate) peer: &'r Peer,
+    pub(crate) client_id: &'r str,
+}
 
 #[derive(Default)]
 pub(crate) struct ClientMetrics {
@@ -24,12 +32,12 @@ pub(crate) struct ClientMetrics {
 
 impl ClientMetrics {
     /// Returns the subscription of the client that sent a request.
-    pub(crate) fn subscription(&self, context: &RequestContext<'_>, instance: Uuid) -> Subscription {
-        let (mut client, address) = (identity(context, instance), context.peer.address);
+    pub(crate) fn subscription(&self, pusher: &Pusher<'_>, instance: Uuid) -> Subscription {
+        let (mut client, address) = (identity(pusher, instance), pusher.peer.address);
         client.push(("client_source_address", address.ip().to_canonical().to_string()));
         client.push(("client_source_port", address.port().to_string()));
         let mut subscriptions = self.subscriptions.lock();
-        subscriptions.follow(&context.broker.image().configs);
+        subscriptions.follow(&pusher.node.image().configs);
         subscriptions.of(&client)
     }
 
@@ -40,15 +48,15 @@ impl ClientMetrics {
     /// Replaces a client's series by those of `metrics`, an uncompressed OTLP `MetricsData`.
     pub(crate) fn push(
         &self,
-        context: &RequestContext<'_>,
+        pusher: &Pusher<'_>,
         instance: Uuid,
         subscription: &Subscription,
         metrics: &[u8],
     ) -> Result<(), ErrorCode> {
         let series = series::decode(metrics, subscription).map_err(|_| ErrorCode::INVALID_RECORD)?;
-        let mut client = identity(context, instance);
-        client.push(("client_principal", context.peer.session.client().principal.to_string()));
-        let at_ms = context.broker.environment().clock.monotonic_ms();
+        let mut client = identity(pusher, instance);
+        client.push(("client_principal", pusher.peer.session.client().principal.to_string()));
+        let at_ms = pusher.node.environment().clock.monotonic_ms();
         self.pushes.lock().keep(
             instance,
             Push {
@@ -75,10 +83,10 @@ impl ClientMetrics {
     }
 }
 
-fn identity(context: &RequestContext<'_>, instance: Uuid) -> Vec<(&'static str, String)> {
-    let software = context.peer.software.get().cloned().unwrap_or_default();
+fn identity(pusher: &Pusher<'_>, instance: Uuid) -> Vec<(&'static str, String)> {
+    let software = pusher.peer.software.get().cloned().unwrap_or_default();
     vec![
-        ("client_id", shortened(context.client_id).to_owned()),
+        ("client_id", shortened(pusher.client_id).to_owned()),
         ("client_instance_id", instance.to_string()),
         ("client_software_name", software.name),
         ("client_software_version", software.version),

@@ -18,34 +18,33 @@ pub use self::spans::Sampling;
 pub(crate) use self::spans::Spans;
 use super::exposition::Page;
 use super::scrape;
-use crate::broker::Broker;
+use crate::metrics::Metrics;
 
 /// The source of a node's OTLP export requests.
 pub struct Telemetry {
-    broker: Weak<Broker>,
+    metrics: Weak<Metrics>,
     resource: Resource,
     spans: Option<Arc<Spans>>,
 }
 
 impl Telemetry {
     pub(crate) fn new(
-        broker: &Arc<Broker>,
+        metrics: &Arc<Metrics>,
         resource: &[(String, String)],
         sampling: Option<Sampling>,
     ) -> Self {
         let attributes = resource.iter().map(|(key, value)| KeyValue::new(key, value)).collect();
-        let spans =
-            sampling.map(|it| broker.metrics().spans.get_or_init(|| Arc::new(Spans::new(it))).clone());
-        Self { broker: Arc::downgrade(broker), resource: Resource { attributes }, spans }
+        let spans = sampling.map(|it| metrics.spans.get_or_init(|| Arc::new(Spans::new(it))).clone());
+        Self { metrics: Arc::downgrade(metrics), resource: Resource { attributes }, spans }
     }
 
     /// Returns everything on `/metrics` as an `ExportMetricsServiceRequest`; `None` if the node is gone.
     /// This takes as long as a scrape.
     pub fn metrics(&self) -> Option<Vec<u8>> {
-        let broker = self.broker.upgrade()?;
-        let now_ms = broker.environment().clock.now_ms();
-        let mut page = Page::with_points(Points::new(broker.metrics().started_ms, now_ms));
-        scrape::write(&mut page, &broker);
+        let metrics = self.metrics.upgrade()?;
+        let now_ms = metrics.node().environment().clock.now_ms();
+        let mut page = Page::with_points(Points::new(metrics.started_ms, now_ms));
+        scrape::write(&mut page, &metrics);
         let scopes = vec![ScopeMetrics { metrics: page.into_points()?.finish() }];
         let resources = vec![ResourceMetrics { resource: self.resource.clone(), scopes }];
         Some(MetricsData { resources }.encode_to_vec())

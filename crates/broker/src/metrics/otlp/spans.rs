@@ -14,11 +14,11 @@ use tokio::time::Instant;
 
 use super::messages::{KeyValue, SPAN_KIND_SERVER, STATUS_ERROR, Span, Status};
 use super::nanoseconds;
-use crate::broker::Broker;
-use crate::connections::peer::Peer;
-use crate::connections::request::{LaterResponse, Outcome};
 use crate::limits::{SPANS_QUEUED_MAX, TRACED_BATCH_BYTES_MAX, TRACES_PER_REQUEST_MAX};
+use crate::metrics::Metrics;
 use crate::metrics::exposition::shortened;
+use crate::response::{LaterResponse, Outcome};
+use crate::security::peer::Peer;
 
 /// Decides which requests are traced.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -48,13 +48,13 @@ impl Spans {
     /// Returns the outcome of a request, which ends the request's spans once the answer is there.
     pub(crate) fn trace(
         self: &Arc<Self>,
-        broker: &Broker,
+        metrics: &Metrics,
         peer: &Peer,
         frame: &[u8],
         received_at: Instant,
         outcome: Outcome,
     ) -> Outcome {
-        let Some(spans) = self.begin(broker, peer, frame, received_at) else { return outcome };
+        let Some(spans) = self.begin(metrics, peer, frame, received_at) else { return outcome };
         let (queue, no_errors) = (self.clone(), Vec::new());
         let later = |spans, answer: LaterResponse| -> LaterResponse {
             Box::pin(async move { answer.await.inspect(|it| queue.end(spans, received_at, &it.error_codes)) })
@@ -69,20 +69,23 @@ impl Spans {
         outcome
     }
 
-    fn begin(&self, broker: &Broker, peer: &Peer, frame: &[u8], received_at: Instant) -> Option<Vec<Span>> {
+    fn begin(&self, metrics: &Metrics, peer: &Peer, frame: &[u8], received_at: Instant) -> Option<Vec<Span>> {
         let mut body = Reader::new(frame);
         let (api, header) = header::decode_request(&mut body).ok()?;
         let mut spans = Vec::new();
         if api == ApiKey::Produce && self.sampling.follows_parents {
-            spans = children(broker, &ProduceRequest::decode(&mut body, header.request_api_version).ok()?);
+            spans = children(metrics, &ProduceRequest::decode(&mut body, header.request_api_version).ok()?);
         }
         if spans.is_empty() && self.samples_next() {
-            spans.push(Span { trace_id: broker.random_u128().to_be_bytes().into(), ..Span::default() });
+            spans.push(Span {
+                trace_id: metrics.node().random_u128().to_be_bytes().into(),
+                ..Span::default()
+            });
         }
         for span in &mut spans {
-            span.span_id = (broker.random_u128() as u64).to_be_bytes().into();
+            span.span_id = (metrics.node().random_u128() as u64).to_be_bytes().into();
             (span.name, span.kind) = (api.name().to_owned(), SPAN_KIND_SERVER);
-            let now_ns = nanoseconds(broker.environment().clock.now_ms());
+            let now_ns = nanoseconds(metrics.node().environment().clock.now_ms());
             span.start_ns = now_ns.saturating_sub(received_at.elapsed().as_nanos() as u64);
             span.attributes.extend([
                 KeyValue::new("messaging.system", "kafka"),
@@ -114,12 +117,12 @@ impl Spans {
 }
 
 /// Returns a span for each record with a sampled `traceparent`.
-fn children(broker: &Broker, request: &ProduceRequest<'_>) -> Vec<Span> {
+fn children(metrics: &Metrics, request: &ProduceRequest<'_>) -> Vec<Span> {
     let limits = DecompressLimits {
         record_bytes_max: TRACED_BATCH_BYTES_MAX,
         batch_bytes_max: TRACED_BATCH_BYTES_MAX,
     };
-    let (hosted, mut spans) = (broker.hosted(), Vec::new());
+    let (hosted, mut spans) = (metrics.replicas().hosted(), Vec::new());
     let partitions =
         request.topic_data.iter().flat_map(|topic| topic.partition_data.iter().map(move |it| (topic, it)));
     for (topic, partition) in partitions.take(TRACES_PER_REQUEST_MAX) {

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::{LogFile, Partition, Waiting};
-use crate::metrics::Traffic;
+use crate::replicas::traffic::Traffic;
 
 /// Which records a consumer sees.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

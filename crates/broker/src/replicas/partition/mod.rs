@@ -46,7 +46,7 @@ pub(crate) use offset_waiters::{OffsetWaiters, Waiting};
 pub(crate) use settings::PartitionSettings;
 
 use crate::environment::Environment;
-use crate::metrics::Traffic;
+use crate::replicas::traffic::Traffic;
 use flush::Flushes;
 
 /// A partition's replica on this broker.

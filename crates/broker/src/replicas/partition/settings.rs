@@ -13,7 +13,7 @@ use klamm_records::{Codec, Compression, DecompressLimits, ProduceRules, Timestam
 use klamm_replica::tier::METADATA_TOPIC;
 
 use crate::controller::config_rules::values;
-use crate::coordinators::internal_topics::is_internal;
+use crate::internal_topics::is_internal;
 use crate::replicas::throttles::ThrottledReplicas;
 
 /// Settings shared by all partitions of a topic.

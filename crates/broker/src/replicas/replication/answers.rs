@@ -12,10 +12,9 @@ use klamm_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListO
 use klamm_replica::{EpochEnd, FetchKey, Fetcher, Position};
 
 use super::fetcher::back_off_ms;
-use crate::broker::Broker;
 use crate::peers::{PeerConnection, PeerError};
+use crate::replicas::Replicas;
 use crate::replicas::partition::{FetchedRecords, FollowError, Partition};
-use crate::tier::Tier;
 
 /// The time that stands for the log's end.
 const LATEST: i64 = -1;
@@ -49,7 +48,7 @@ pub(super) type Duties = Vec<(FetchKey, Position, Duty)>;
 
 /// Takes what can be taken at once.
 pub(super) fn take(
-    broker: &Arc<Broker>,
+    replicas: &Arc<Replicas>,
     fetcher: &mut Fetcher,
     followed: &mut BTreeMap<FetchKey, Followed>,
     response: &FetchResponse<'_>,
@@ -63,23 +62,23 @@ pub(super) fn take(
     for (key, data) in partitions(response) {
         let (Some(asked), Some(known)) = (fetcher.position(key), followed.get_mut(&key)) else { continue };
         if data.error_code == ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE
-            && let Some(tier) = Tier::of(broker)
+            && let Some(start_from_tier) = &replicas.start_from_tier
         {
-            tier.start_follower(known.partition.clone(), asked);
+            start_from_tier(replicas, known.partition.clone(), asked);
         }
         match take_one(&known.partition, asked, data) {
             Ok(None) => {
                 known.failures = 0;
-                note_progress(broker, known, data);
+                note_progress(replicas, known, data);
                 go_on(fetcher, key, &known.partition);
             }
             Ok(Some(duty)) => {
-                note_progress(broker, known, data);
+                note_progress(replicas, known, data);
                 duties.push((key, asked, duty));
             }
             // A log that the disk has failed is not followed any more: the controller gets to know.
             Err(_) if known.partition.log().is_failed() => fetcher.leave(key),
-            Err(error_code) => put_off(broker, fetcher, key, known, error_code),
+            Err(error_code) => put_off(replicas, fetcher, key, known, error_code),
         }
     }
     duties
@@ -138,11 +137,11 @@ fn take_one(
 }
 
 /// What was fetched counts against the bound, and who has caught up is not held up by it.
-fn note_progress(broker: &Broker, followed: &mut Followed, data: &PartitionData<'_>) {
+fn note_progress(replicas: &Replicas, followed: &mut Followed, data: &PartitionData<'_>) {
     followed.is_caught_up = followed.partition.log().log_end_offset() >= data.high_watermark;
-    if followed.partition.is_throttled_follower(broker.node_id()) {
+    if followed.partition.is_throttled_follower(replicas.node().node_id()) {
         let bytes = data.records.as_ref().and_then(|records| records.as_bytes()).map_or(0, <[u8]>::len);
-        broker.throttles().follower.record(bytes, broker.environment().clock.monotonic_ms());
+        replicas.throttles().follower.record(bytes, replicas.node().environment().clock.monotonic_ms());
     }
 }
 
@@ -156,7 +155,7 @@ fn go_on(fetcher: &mut Fetcher, key: FetchKey, partition: &Partition) {
 
 /// Does not ask for a partition for a while. Its place may have changed meanwhile as well.
 fn put_off(
-    broker: &Broker,
+    replicas: &Replicas,
     fetcher: &mut Fetcher,
     key: FetchKey,
     followed: &mut Followed,
@@ -165,14 +164,14 @@ fn put_off(
     let (topic, index) = (followed.partition.topic(), followed.partition.index());
     tracing::debug!("{topic}-{index} is not fetched for now: {error_code}");
     go_on(fetcher, key, &followed.partition);
-    let wait_ms = back_off_ms(broker, followed.failures) as i64;
+    let wait_ms = back_off_ms(replicas, followed.failures) as i64;
     followed.failures = followed.failures.saturating_add(1);
-    fetcher.delay(key, broker.environment().clock.monotonic_ms() + wait_ms);
+    fetcher.delay(key, replicas.node().environment().clock.monotonic_ms() + wait_ms);
 }
 
 /// Does what is left of an answer.
 pub(super) async fn carry_out(
-    broker: &Broker,
+    replicas: &Replicas,
     fetcher: &mut Fetcher,
     followed: &mut BTreeMap<FetchKey, Followed>,
     connection: &mut PeerConnection,
@@ -189,10 +188,10 @@ pub(super) async fn carry_out(
         let Some(known) = followed.get_mut(&key) else { continue };
         let range = match duty {
             Duty::ComeIntoRange if connected.is_err() => continue,
-            Duty::ComeIntoRange => match leader_range(broker, connection, &known.partition, asked).await {
+            Duty::ComeIntoRange => match leader_range(replicas, connection, &known.partition, asked).await {
                 Ok(Ok(range)) => Some(range),
                 Ok(Err(error_code)) => {
-                    put_off(broker, fetcher, key, known, error_code);
+                    put_off(replicas, fetcher, key, known, error_code);
                     continue;
                 }
                 Err(error) => {
@@ -204,7 +203,7 @@ pub(super) async fn carry_out(
         };
         work.push((key, asked, duty, range, known.partition.clone()));
     }
-    let done = broker.environment().blocking(move || {
+    let done = replicas.node().environment().blocking(move || {
         let done = work.into_iter().map(|(key, asked, duty, range, partition)| {
             (key, fulfil(&partition, asked, duty, range).map_err(|error| (error.error_code(), error)))
         });
@@ -219,9 +218,9 @@ pub(super) async fn carry_out(
             }
             Err((error_code, error)) => {
                 if let Some(error) = error.storage() {
-                    broker.note_storage_error(error);
+                    replicas.note_storage_error(error);
                 }
-                put_off(broker, fetcher, key, known, error_code);
+                put_off(replicas, fetcher, key, known, error_code);
             }
         }
     }
@@ -245,12 +244,12 @@ fn fulfil(
 
 /// Where the leader's log starts and ends.
 async fn leader_range(
-    broker: &Broker,
+    replicas: &Replicas,
     connection: &mut PeerConnection,
     partition: &Partition,
     asked: Position,
 ) -> Result<Result<(i64, i64), ErrorCode>, PeerError> {
-    let timeout = Duration::from_millis(broker.config().replica_socket_timeout_ms.max(1) as u64);
+    let timeout = Duration::from_millis(replicas.node().config().replica_socket_timeout_ms.max(1) as u64);
     let mut offsets = [0; 2];
     for (offset, timestamp) in offsets.iter_mut().zip([EARLIEST, LATEST]) {
         let wanted = ListOffsetsPartition {
@@ -259,7 +258,7 @@ async fn leader_range(
             timestamp,
         };
         let request = ListOffsetsRequest {
-            replica_id: broker.node_id(),
+            replica_id: replicas.node().node_id(),
             topics: vec![ListOffsetsTopic {
                 name: partition.topic().to_string().into(),
                 partitions: vec![wanted],

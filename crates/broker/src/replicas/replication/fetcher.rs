@@ -15,13 +15,13 @@ use klamm_replica::{FetchKey, Fetcher, FetcherRequest, Position};
 
 use super::answers::{self, Followed};
 use super::fetchers::{Change, Slot, key_of};
-use crate::broker::Broker;
 use crate::limits::{FETCHER_BUFFER_BYTES_MAX, PEER_FRAME_BYTES_MAX, REPLICA_RETRY_MS_MIN};
 use crate::peers::{PeerConnection, PeerError};
+use crate::replicas::Replicas;
 
 /// A fetcher at work.
 struct Task {
-    broker: Arc<Broker>,
+    replicas: Arc<Replicas>,
     slot: Arc<Slot>,
     fetcher: Fetcher,
     followed: BTreeMap<FetchKey, Followed>,
@@ -55,9 +55,9 @@ impl FetcherError {
 }
 
 /// Fetches for ever what the slot says.
-pub(super) async fn run(broker: Arc<Broker>, slot: Arc<Slot>) {
+pub(super) async fn run(replicas: Arc<Replicas>, slot: Arc<Slot>) {
     let mut task = Task {
-        broker,
+        replicas,
         slot,
         fetcher: Fetcher::default(),
         followed: BTreeMap::new(),
@@ -72,7 +72,7 @@ pub(super) async fn run(broker: Arc<Broker>, slot: Arc<Slot>) {
 impl Task {
     async fn round(&mut self) {
         self.take_changes();
-        let now_ms = self.broker.environment().clock.monotonic_ms();
+        let now_ms = self.replicas.node().environment().clock.monotonic_ms();
         self.hold_up_throttled(now_ms);
         let Some(request) = self.fetcher.next_request(now_ms) else {
             return self.rest(now_ms).await;
@@ -80,21 +80,21 @@ impl Task {
         match self.exchange(&request, now_ms).await {
             Ok(Exchanged::Answered) => {
                 self.failures = 0;
-                self.broker.fetchers().lost_leaders().find(self.slot.leader_id);
+                self.replicas.fetchers().lost_leaders().find(self.slot.leader_id);
             }
             Ok(Exchanged::Interrupted) => self.hang_up(),
             Err(error) => {
                 let leader_id = self.slot.leader_id;
                 if error.is_loss() {
-                    let now_ms = self.broker.environment().clock.monotonic_ms();
-                    self.broker.fetchers().lost_leaders().lose(leader_id, now_ms);
+                    let now_ms = self.replicas.node().environment().clock.monotonic_ms();
+                    self.replicas.fetchers().lost_leaders().lose(leader_id, now_ms);
                 }
                 match self.failures {
                     0 => tracing::info!("cannot fetch from leader {leader_id}: {error}"),
                     _ => tracing::debug!("cannot fetch from leader {leader_id}: {error}"),
                 }
                 self.hang_up();
-                self.pause(back_off_ms(&self.broker, self.failures)).await;
+                self.pause(back_off_ms(&self.replicas, self.failures)).await;
                 self.failures = self.failures.saturating_add(1);
             }
         }
@@ -120,10 +120,10 @@ impl Task {
 
     /// What lags and is throttled is not asked for while the bound is exceeded.
     fn hold_up_throttled(&mut self, now_ms: i64) {
-        let broker = &self.broker;
-        let Some(due_ms) = broker.throttles().follower.due_ms(now_ms) else { return };
+        let replicas = &self.replicas;
+        let Some(due_ms) = replicas.throttles().follower.due_ms(now_ms) else { return };
         for (key, followed) in &self.followed {
-            if !followed.is_caught_up && followed.partition.is_throttled_follower(broker.node_id()) {
+            if !followed.is_caught_up && followed.partition.is_throttled_follower(replicas.node().node_id()) {
                 self.fetcher.delay(*key, due_ms);
             }
         }
@@ -151,19 +151,20 @@ impl Task {
     }
 
     async fn exchange(&mut self, request: &FetcherRequest, now_ms: i64) -> Result<Exchanged, FetcherError> {
-        let timeout = Duration::from_millis(self.broker.config().replica_socket_timeout_ms.max(1) as u64);
+        let timeout =
+            Duration::from_millis(self.replicas.node().config().replica_socket_timeout_ms.max(1) as u64);
         let is_new = self.connection.is_none();
         let mut connection = match self.connection.take() {
             Some(connection) => connection,
             None => self.dial(timeout).await?,
         };
-        let mut request = fetch_request(&self.broker, request);
+        let mut request = fetch_request(&self.replicas, request);
         // A partition that is backing off must not wait until the long poll for the others ends.
         if let Some(due_ms) = self.fetcher.next_due_ms(now_ms) {
             request.max_wait_ms = (due_ms - now_ms).min(request.max_wait_ms.into()) as i32;
         }
-        let is_small =
-            self.fetcher.session_len() < self.broker.environment().executors.large_session_partitions();
+        let is_small = self.fetcher.session_len()
+            < self.replicas.node().environment().executors.large_session_partitions();
         let answer = tokio::select! {
             biased;
             answer = connection.call_frame(&request, timeout) => answer?,
@@ -171,8 +172,8 @@ impl Task {
         };
         let response = answer.decode::<FetchRequest<'_>>()?;
         let is_idle = response.responses.is_empty();
-        let tasks = answers::take(&self.broker, &mut self.fetcher, &mut self.followed, &response);
-        answers::carry_out(&self.broker, &mut self.fetcher, &mut self.followed, &mut connection, tasks)
+        let tasks = answers::take(&self.replicas, &mut self.fetcher, &mut self.followed, &response);
+        answers::carry_out(&self.replicas, &mut self.fetcher, &mut self.followed, &mut connection, tasks)
             .await?;
         self.connection = if is_new || is_idle { with_own_buffer(connection) } else { Some(connection) };
         Ok(Exchanged::Answered)
@@ -180,12 +181,13 @@ impl Task {
 
     async fn dial(&self, timeout: Duration) -> Result<PeerConnection, FetcherError> {
         let leader_id = self.slot.leader_id;
-        let image = self.broker.image().clone();
+        let image = self.replicas.node().image().clone();
         let leader = image.cluster.broker(leader_id);
-        let endpoint = leader.and_then(|broker| broker.endpoint(self.broker.fetchers().listener()));
+        let endpoint =
+            leader.and_then(|leader| leader.endpoint(self.replicas.node().inter_broker_listener()));
         let endpoint = endpoint.ok_or(FetcherError::NoEndpoint(leader_id))?;
-        let client_id = format!("broker-{}-fetcher", self.broker.node_id());
-        let (environment, dialer) = (self.broker.environment(), &self.broker.security.transport.to_brokers);
+        let client_id = format!("broker-{}-fetcher", self.replicas.node().node_id());
+        let (environment, dialer) = (self.replicas.node().environment(), self.replicas.peers().dialer());
         Ok(dialer.dial(environment, &endpoint.host, endpoint.port, &client_id, timeout).await?)
     }
 }
@@ -199,13 +201,13 @@ fn with_own_buffer(connection: PeerConnection) -> Option<PeerConnection> {
 
 /// The wait before the next attempt: short at first, since leaders move quickly, and
 /// `replica.fetch.backoff.ms` at most.
-pub(super) fn back_off_ms(broker: &Broker, failures: u32) -> u64 {
-    let max = broker.config().replica_fetch_backoff_ms.max(0) as u64;
+pub(super) fn back_off_ms(replicas: &Replicas, failures: u32) -> u64 {
+    let max = replicas.node().config().replica_fetch_backoff_ms.max(0) as u64;
     REPLICA_RETRY_MS_MIN.saturating_mul(1 << failures.min(16)).min(max)
 }
 
-fn fetch_request(broker: &Broker, request: &FetcherRequest) -> FetchRequest<'static> {
-    let config = broker.config();
+fn fetch_request(replicas: &Replicas, request: &FetcherRequest) -> FetchRequest<'static> {
+    let config = replicas.node().config();
     let mut topics: Vec<FetchTopic<'static>> = Vec::new();
     for (key, position) in &request.partitions {
         let wanted = fetch_partition(key.partition, position, config.replica_fetch_max_bytes);
@@ -224,7 +226,10 @@ fn fetch_request(broker: &Broker, request: &FetcherRequest) -> FetchRequest<'sta
         ..ForgottenTopic::default()
     });
     FetchRequest {
-        replica_state: ReplicaState { replica_id: broker.node_id(), replica_epoch: broker.epoch() },
+        replica_state: ReplicaState {
+            replica_id: replicas.node().node_id(),
+            replica_epoch: replicas.node().epoch(),
+        },
         max_wait_ms: config.replica_fetch_wait_max_ms,
         min_bytes: config.replica_fetch_min_bytes,
         max_bytes: config.replica_fetch_response_max_bytes,

@@ -11,8 +11,8 @@ use tokio::sync::Notify;
 
 use super::fetcher;
 use super::lost_leaders::LostLeaders;
-use crate::broker::Broker;
 use crate::environment::Place;
+use crate::replicas::Replicas;
 use crate::replicas::partition::Partition;
 
 /// A fetcher: the leader's broker id, and a number among those for it.
@@ -21,8 +21,6 @@ type SlotId = (i32, usize);
 /// All fetchers.
 #[derive(Default)]
 pub(crate) struct Fetchers {
-    /// `inter.broker.listener.name`: where leaders are fetched from.
-    listener: String,
     state: Mutex<State>,
     lost_leaders: LostLeaders,
 }
@@ -69,25 +67,15 @@ impl Slot {
 }
 
 impl Fetchers {
-    /// No fetchers yet.
-    pub(crate) fn new(listener: String) -> Self {
-        Self { listener, ..Self::default() }
-    }
-
-    /// The listener on which brokers talk to each other.
-    pub(crate) fn listener(&self) -> &str {
-        &self.listener
-    }
-
     /// The leaders that do not answer any more.
     pub(super) fn lost_leaders(&self) -> &LostLeaders {
         &self.lost_leaders
     }
 
     /// Follows a partition from where it stands, from a leader that is new, or in a new epoch.
-    pub(crate) fn follow(&self, broker: &Arc<Broker>, partition: Arc<Partition>, leader_id: i32) {
+    pub(crate) fn follow(&self, replicas: &Arc<Replicas>, partition: Arc<Partition>, leader_id: i32) {
         let key = key_of(&partition);
-        let id = (leader_id, spread(key) % count(broker));
+        let id = (leader_id, spread(key) % count(replicas));
         let mut state = self.state.lock();
         if let Some(old) = state.assigned.insert(key, id).filter(|old| *old != id) {
             state.tell(old, Change::Leave(key));
@@ -95,21 +83,21 @@ impl Fetchers {
         let is_new = !state.slots.contains_key(&id);
         let slot = state.slots.entry(id).or_insert_with(|| Slot::new(leader_id));
         if is_new {
-            let (broker, slot) = (broker.clone(), slot.clone());
+            let (replicas, slot) = (replicas.clone(), slot.clone());
             let place = Place::Worker(id.1 + leader_id.unsigned_abs() as usize);
-            broker.clone().environment().spawn(place, move || fetcher::run(broker, slot));
+            replicas.clone().node().environment().spawn(place, move || fetcher::run(replicas, slot));
         }
         state.tell(id, Change::Follow(partition));
     }
 
     /// Spreads what is followed over as many fetchers as the settings say now.
-    pub(crate) fn spread_anew(&self, broker: &Arc<Broker>) {
-        let count = count(broker);
-        for partition in broker.hosted().partitions() {
+    pub(crate) fn spread_anew(&self, replicas: &Arc<Replicas>) {
+        let count = count(replicas);
+        for partition in replicas.hosted().partitions() {
             let key = key_of(partition);
             let assigned = self.state.lock().assigned.get(&key).copied();
             if let Some((leader_id, _)) = assigned.filter(|(_, number)| *number != spread(key) % count) {
-                self.follow(broker, partition.clone(), leader_id);
+                self.follow(replicas, partition.clone(), leader_id);
             }
         }
     }
@@ -138,8 +126,8 @@ impl Slot {
 }
 
 /// Fetchers for each leader.
-fn count(broker: &Broker) -> usize {
-    broker.config().num_replica_fetchers.max(1) as usize
+fn count(replicas: &Replicas) -> usize {
+    replicas.node().config().num_replica_fetchers.max(1) as usize
 }
 
 /// A partition as fetchers name it.

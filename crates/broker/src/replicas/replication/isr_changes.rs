@@ -14,8 +14,8 @@ use klamm_replica::{IsrProposal, ProposalAnswer};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::broker::Broker;
 use crate::limits::{ISR_CHANGE_MS_MAX, ISR_CHANGE_RETRY_MS};
+use crate::replicas::Replicas;
 use crate::replicas::partition::Partition;
 
 type Proposals = BTreeMap<TopicIdPartition, (Arc<Partition>, IsrProposal)>;
@@ -41,33 +41,34 @@ impl IsrChanges {
 }
 
 /// Sends what is proposed, for ever.
-pub(crate) async fn send_all(broker: Arc<Broker>) {
+pub(crate) async fn send_all(replicas: Arc<Replicas>) {
     loop {
-        broker.isr_changes().woken.notified().await;
-        let proposals = broker.isr_changes().take();
+        replicas.isr_changes().woken.notified().await;
+        let proposals = replicas.isr_changes().take();
         if !proposals.is_empty() {
-            send(&broker, proposals).await;
+            send(&replicas, proposals).await;
         }
     }
 }
 
-async fn send(broker: &Broker, proposals: Proposals) {
-    let request = request(broker, &proposals);
-    let answered = broker.ask_controller(request, Duration::from_millis(ISR_CHANGE_MS_MAX)).await;
+async fn send(replicas: &Replicas, proposals: Proposals) {
+    let request = request(replicas, &proposals);
+    let answered =
+        replicas.controller_client().ask_controller(request, Duration::from_millis(ISR_CHANGE_MS_MAX)).await;
     match answered {
-        Ok(response) if !response.error_code.is_error() => take_answers(broker, &proposals, &response),
+        Ok(response) if !response.error_code.is_error() => take_answers(replicas, &proposals, &response),
         Ok(AlterPartitionResponse { error_code, .. }) => {
             tracing::info!("the controller refused an ISR change: {error_code}");
-            retry(broker, proposals.into_values().map(|(partition, _)| partition)).await;
+            retry(replicas, proposals.into_values().map(|(partition, _)| partition)).await;
         }
         Err(error) => {
             tracing::info!("ISR changes are waiting for an active controller: {error}");
-            retry(broker, proposals.into_values().map(|(partition, _)| partition)).await;
+            retry(replicas, proposals.into_values().map(|(partition, _)| partition)).await;
         }
     }
 }
 
-fn request(broker: &Broker, proposals: &Proposals) -> AlterPartitionRequest {
+fn request(replicas: &Replicas, proposals: &Proposals) -> AlterPartitionRequest {
     let mut topics: Vec<TopicData> = Vec::new();
     for (id, (_, proposal)) in proposals {
         let members = proposal.isr.iter();
@@ -85,11 +86,15 @@ fn request(broker: &Broker, proposals: &Proposals) -> AlterPartitionRequest {
             None => topics.push(TopicData { topic_id: id.topic_id, partitions: vec![data] }),
         }
     }
-    AlterPartitionRequest { broker_id: broker.node_id(), broker_epoch: broker.epoch(), topics }
+    AlterPartitionRequest {
+        broker_id: replicas.node().node_id(),
+        broker_epoch: replicas.node().epoch(),
+        topics,
+    }
 }
 
 /// What the controller does not answer is asked again.
-fn take_answers(broker: &Broker, proposals: &Proposals, response: &AlterPartitionResponse) {
+fn take_answers(replicas: &Replicas, proposals: &Proposals, response: &AlterPartitionResponse) {
     let mut left: BTreeMap<_, _> = proposals.iter().collect();
     for topic in &response.topics {
         for answer in &topic.partitions {
@@ -102,13 +107,13 @@ fn take_answers(broker: &Broker, proposals: &Proposals, response: &AlterPartitio
                 None => partition.pending_proposal(),
             };
             if let Some(next) = next {
-                broker.isr_changes().propose(partition.clone(), next);
+                replicas.isr_changes().propose(partition.clone(), next);
             }
         }
     }
     for (partition, _) in left.into_values() {
         if let Some(proposal) = partition.pending_proposal() {
-            broker.isr_changes().propose(partition.clone(), proposal);
+            replicas.isr_changes().propose(partition.clone(), proposal);
         }
     }
 }
@@ -129,11 +134,11 @@ fn outcome(answer: &PartitionAnswer) -> Option<ProposalAnswer> {
     }
 }
 
-async fn retry(broker: &Broker, partitions: impl Iterator<Item = Arc<Partition>>) {
+async fn retry(replicas: &Replicas, partitions: impl Iterator<Item = Arc<Partition>>) {
     tokio::time::sleep(Duration::from_millis(ISR_CHANGE_RETRY_MS)).await;
     for partition in partitions {
         if let Some(proposal) = partition.pending_proposal() {
-            broker.isr_changes().propose(partition, proposal);
+            replicas.isr_changes().propose(partition, proposal);
         }
     }
 }

@@ -12,8 +12,8 @@ use klamm_metadata::MetadataImage;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
-use crate::broker::Broker;
 use crate::limits::{LOST_LEADER_MS_MAX, NEW_LEADER_MS};
+use crate::replicas::Replicas;
 
 /// The leaders that are lost, and since when.
 #[derive(Default)]
@@ -76,25 +76,25 @@ impl LostLeaders {
     }
 }
 
-impl Broker {
+impl Replicas {
     /// Returns the brokers whose connection has ended a moment ago.
     pub(crate) fn lost_leaders(&self) -> BTreeSet<i32> {
-        self.fetchers().lost_leaders().recent(self.environment().clock.monotonic_ms())
+        self.fetchers().lost_leaders().recent(self.node().environment().clock.monotonic_ms())
     }
 
     /// Whether an answer from the present metadata would name a lost leader; `names` looks for any of the
     /// given ones.
     pub(crate) fn names_lost_leader(&self, names: impl Fn(&MetadataImage, &BTreeSet<i32>) -> bool) -> bool {
         let lost = self.lost_leaders();
-        !lost.is_empty() && names(&self.image(), &lost)
+        !lost.is_empty() && names(&self.node().image(), &lost)
     }
 
     /// Waits until that is so no longer, as long as an election takes at most.
     pub(crate) async fn wait_for_successors(&self, names: impl Fn(&MetadataImage, &BTreeSet<i32>) -> bool) {
         let elected = self.fetchers().lost_leaders().wait_until_unnamed(
-            self.image_changes.subscribe(),
-            || self.environment().clock.monotonic_ms(),
-            |lost| names(&self.image(), lost),
+            self.node().image_changes(),
+            || self.node().environment().clock.monotonic_ms(),
+            |lost| names(&self.node().image(), lost),
         );
         let _ = tokio::time::timeout(Duration::from_millis(LOST_LEADER_MS_MAX), elected).await;
         tokio::time::sleep(Duration::from_millis(NEW_LEADER_MS)).await;

@@ -22,27 +22,27 @@ pub(crate) use isr_changes::IsrChanges;
 pub(crate) use nearby::Nearby;
 pub(crate) use parking::{LargeFetch, Parking};
 
-use crate::broker::Broker;
 use crate::environment::Place;
+use crate::replicas::Replicas;
 
 /// Starts what every broker does for its replicas.
-pub(crate) fn start(broker: &Arc<Broker>) {
-    let sending = broker.clone();
-    broker.environment().spawn(Place::Control, move || isr_changes::send_all(sending));
-    let checking = broker.clone();
-    broker.environment().spawn(Place::Control, move || check_lag(checking));
+pub(crate) fn start(replicas: &Arc<Replicas>) {
+    let sending = replicas.clone();
+    replicas.node().environment().spawn(Place::Control, move || isr_changes::send_all(sending));
+    let checking = replicas.clone();
+    replicas.node().environment().spawn(Place::Control, move || check_lag(checking));
 }
 
 /// Looks for followers that lag, often enough that none does so for much more than half as long again as it
 /// may.
-async fn check_lag(broker: Arc<Broker>) {
+async fn check_lag(replicas: Arc<Replicas>) {
     loop {
-        let interval_ms = (broker.config().replica_lag_time_max_ms / 2).max(1) as u64;
+        let interval_ms = (replicas.node().config().replica_lag_time_max_ms / 2).max(1) as u64;
         tokio::time::sleep(Duration::from_millis(interval_ms)).await;
-        let hosted = broker.hosted().clone();
+        let hosted = replicas.hosted().clone();
         for partition in hosted.partitions() {
             if let Some(proposal) = partition.check_lag() {
-                broker.isr_changes().propose(partition.clone(), proposal);
+                replicas.isr_changes().propose(partition.clone(), proposal);
             }
         }
     }

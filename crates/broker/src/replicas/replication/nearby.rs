@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use klamm_metadata::MetadataImage;
 
-use crate::broker::Broker;
+use crate::replicas::Replicas;
 use crate::replicas::partition::{Partition, Reader};
 
 /// A consumer that says where it is, with a selector that heeds it.
@@ -15,16 +15,16 @@ pub(crate) struct Nearby {
 
 impl Nearby {
     /// None where consumers read from the leader.
-    pub(crate) fn of(broker: &Broker, reader: Reader, rack: &str) -> Option<Self> {
+    pub(crate) fn of(replicas: &Replicas, reader: Reader, rack: &str) -> Option<Self> {
         let is_consumer = matches!(reader, Reader::Consumer { from_follower: true, .. });
-        (is_consumer && broker.config().selects_replicas_by_rack() && !rack.is_empty())
-            .then(|| Self { rack: rack.to_owned(), image: broker.image().clone() })
+        (is_consumer && replicas.node().config().selects_replicas_by_rack() && !rack.is_empty())
+            .then(|| Self { rack: rack.to_owned(), image: replicas.node().image().clone() })
     }
 
     /// The follower to read from; none where the leader is as good. Only replicas in sync that have the
     /// offset are asked for: who lags would keep the consumer behind.
-    pub(crate) fn replica(&self, broker: &Broker, partition: &Partition, offset: i64) -> Option<i32> {
-        if self.is_here(broker.node_id()) {
+    pub(crate) fn replica(&self, replicas: &Replicas, partition: &Partition, offset: i64) -> Option<i32> {
+        if self.is_here(replicas.node().node_id()) {
             return None;
         }
         let fittest = partition.as_leader(|leader| {
@@ -42,7 +42,7 @@ impl Nearby {
     }
 
     fn is_here(&self, broker_id: i32) -> bool {
-        let broker = self.image.cluster.broker(broker_id).filter(|broker| !broker.fenced);
-        broker.is_some_and(|broker| broker.rack.as_deref() == Some(&*self.rack))
+        let registered = self.image.cluster.broker(broker_id).filter(|it| !it.fenced);
+        registered.is_some_and(|it| it.rack.as_deref() == Some(&*self.rack))
     }
 }

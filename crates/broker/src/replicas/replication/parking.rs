@@ -17,8 +17,8 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::fetchers::spread;
-use crate::broker::Broker;
 use crate::limits::{NEW_LEADERSHIP_MS, NEW_LEADERSHIP_WAIT_MS_MAX};
+use crate::replicas::Replicas;
 use crate::replicas::partition::Waiting;
 
 /// The large sessions of all followers.
@@ -67,30 +67,30 @@ pub(crate) struct LargeFetch {
 
 impl Parking {
     /// Returns changed and overdue partitions to their session. Call before a follower's fetch is planned.
-    pub(crate) fn unpark(&self, broker: &Broker, session_id: i32) {
+    pub(crate) fn unpark(&self, replicas: &Replicas, session_id: i32) {
         let Some(session) = self.sessions.lock().get(&session_id).cloned() else { return };
-        let now_ms = broker.environment().clock.monotonic_ms();
+        let now_ms = replicas.node().environment().clock.monotonic_ms();
         let mut parked = session.parked.lock();
         let mut spots = std::mem::take(&mut *session.changes.spots.lock());
         spots.extend(parked.keys().take_while(|(due_ms, _)| *due_ms <= now_ms));
-        let are_many = spots.len() >= broker.environment().executors.large_session_partitions();
+        let are_many = spots.len() >= replicas.node().environment().executors.large_session_partitions();
         session.has_many_returns.store(are_many, Ordering::Relaxed);
         spots.iter().for_each(|spot| drop(parked.remove(spot)));
         let key =
             |(_, key): Spot| PartitionKey { topic: TopicKey::Id(key.topic_id), partition: key.partition };
-        broker.fetch_sessions().unpark(session_id, spots.into_iter().map(key));
+        replicas.fetch_sessions().unpark(session_id, spots.into_iter().map(key));
     }
 
     /// `None` if the plan's session has never been large.
-    pub(crate) fn begin(&self, broker: &Broker, plan: &FetchPlan, replica_id: i32) -> Option<LargeFetch> {
-        let (session_id, began_ms) = (plan.session_id(), broker.environment().clock.monotonic_ms());
+    pub(crate) fn begin(&self, replicas: &Replicas, plan: &FetchPlan, replica_id: i32) -> Option<LargeFetch> {
+        let (session_id, began_ms) = (plan.session_id(), replicas.node().environment().clock.monotonic_ms());
         let mut sessions = self.sessions.lock();
         if session_id != 0
-            && plan.partitions.len() >= broker.environment().executors.large_session_partitions()
+            && plan.partitions.len() >= replicas.node().environment().executors.large_session_partitions()
             && !sessions.contains_key(&session_id)
         {
-            broker.fetch_sessions().remove_abandoned_by_followers(began_ms);
-            sessions.retain(|id, _| broker.fetch_sessions().contains(*id));
+            replicas.fetch_sessions().remove_abandoned_by_followers(began_ms);
+            sessions.retain(|id, _| replicas.fetch_sessions().contains(*id));
             sessions.insert(session_id, Arc::new(LargeSession { replica_id, ..LargeSession::default() }));
         }
         let short_waits_until_ms = self.short_waits_until_ms.load(Ordering::SeqCst);
@@ -134,13 +134,13 @@ impl LargeFetch {
     }
 
     /// Parks the idle partitions of the plan, after the session has noted their answers.
-    pub(crate) fn park_idle(&self, broker: &Broker, plan: &FetchPlan, answers: &[PartitionAnswer]) {
-        let eighth_ms = broker.config().replica_lag_time_max_ms.max(0) / 8;
+    pub(crate) fn park_idle(&self, replicas: &Replicas, plan: &FetchPlan, answers: &[PartitionAnswer]) {
+        let eighth_ms = replicas.node().config().replica_lag_time_max_ms.max(0) / 8;
         let mut parked = self.session.parked.lock();
         let mut idle = Vec::new();
         for ((key, wanted), answer) in plan.partitions.iter().zip(answers) {
             let (TopicKey::Id(topic_id), true) = (&key.topic, answer.is_idle(wanted)) else { continue };
-            let Ok(partition) = broker.partition_by_id(*topic_id, key.partition) else { continue };
+            let Ok(partition) = replicas.partition_by_id(*topic_id, key.partition) else { continue };
             let id = FetchKey { topic_id: *topic_id, partition: key.partition };
             // Spread over the second eighth, so that no fetch has to read all partitions.
             let spot = (self.began_ms + eighth_ms + spread(id).rem_euclid(eighth_ms as usize + 1) as i64, id);
@@ -150,6 +150,6 @@ impl LargeFetch {
                 idle.push((key, wanted));
             }
         }
-        broker.fetch_sessions().park(plan.session_id(), idle);
+        replicas.fetch_sessions().park(plan.session_id(), idle);
     }
 }

@@ -11,8 +11,8 @@ use klamm_replica::share::{
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
+use super::SharedPartitions;
 use super::settings::{OffsetReset, ShareSettings};
-use crate::broker::Broker;
 use crate::coordinators::share_state::ShareStateRequest;
 use crate::environment::Place;
 use crate::replicas::partition::{OffsetWaiters, Partition, Reader, Waiting};
@@ -86,11 +86,11 @@ impl SharedPartition {
     }
 
     /// Begins with what the share coordinator has.
-    pub(super) async fn load(self: Arc<Self>, broker: Arc<Broker>) {
+    pub(super) async fn load(self: Arc<Self>, shares: Arc<SharedPartitions>) {
         let request = ShareStateRequest::Read { leader_epoch: self.leader_epoch };
-        let loaded = match broker.ask_share_coordinator(&self.key, request).await {
+        let loaded = match shares.coordinators().ask_share_coordinator(&self.key, request).await {
             Ok(ShareStateReply::State { state_epoch, start_offset, batches }) => {
-                self.begin(&broker, state_epoch, start_offset, &batches).await
+                self.begin(&shares, state_epoch, start_offset, &batches).await
             }
             Ok(_) => Err(ErrorCode::UNKNOWN_SERVER_ERROR),
             Err(error) => Err(of_coordinator(error)),
@@ -98,23 +98,23 @@ impl SharedPartition {
         match loaded {
             Ok(letters) => {
                 self.changed.wake_all();
-                self.bury(&broker, letters);
+                self.bury(&shares, letters);
             }
-            Err(error) => broker.shared_partitions().forget(&self, error),
+            Err(error) => shares.forget(&self, error),
         }
     }
 
     async fn begin(
         &self,
-        broker: &Arc<Broker>,
+        shares: &Arc<SharedPartitions>,
         state_epoch: i32,
         start_offset: i64,
         batches: &[ShareStateBatch],
     ) -> Result<Vec<DeadLetter>, ErrorCode> {
-        let settings = ShareSettings::of(&self.key.group_id, &broker.image(), &broker.config());
+        let settings = ShareSettings::of(&self.key.group_id, &shares.node().image(), &shares.node().config());
         let start_offset = match start_offset {
             0.. => start_offset,
-            _ => self.choose_start(broker, settings.offset_reset, state_epoch).await?,
+            _ => self.choose_start(shares, settings.offset_reset, state_epoch).await?,
         };
         let batches: Option<Vec<_>> = batches.iter().map(read_state).collect();
         let epochs = (self.leader_epoch, state_epoch);
@@ -141,11 +141,11 @@ impl SharedPartition {
     /// leader would choose a later offset, and the records in between would never be delivered.
     async fn choose_start(
         &self,
-        broker: &Arc<Broker>,
+        shares: &Arc<SharedPartitions>,
         reset: OffsetReset,
         state_epoch: i32,
     ) -> Result<i64, ErrorCode> {
-        let start_offset = self.first_offset(broker, reset).await?;
+        let start_offset = self.first_offset(shares, reset).await?;
         if reset == OffsetReset::Latest {
             let change = ShareStateChange {
                 state_epoch,
@@ -154,7 +154,8 @@ impl SharedPartition {
                 delivery_complete_count: 0,
                 batches: Vec::new(),
             };
-            broker
+            shares
+                .coordinators()
                 .ask_share_coordinator(&self.key, ShareStateRequest::Write(change))
                 .await
                 .map_err(of_coordinator)?;
@@ -163,14 +164,18 @@ impl SharedPartition {
     }
 
     /// Where a group begins that has never consumed the partition.
-    async fn first_offset(&self, broker: &Arc<Broker>, reset: OffsetReset) -> Result<i64, ErrorCode> {
+    async fn first_offset(
+        &self,
+        shares: &Arc<SharedPartitions>,
+        reset: OffsetReset,
+    ) -> Result<i64, ErrorCode> {
         let log = Arc::clone(&self.partition.log());
         let found = match reset {
             OffsetReset::Earliest => return Ok(log.log_start_offset()),
             OffsetReset::Latest => None,
             OffsetReset::ByDuration { ms } => {
-                let timestamp = broker.environment().clock.now_ms().saturating_sub(ms);
-                let found = match crate::tier::Tier::of(broker) {
+                let timestamp = shares.node().environment().clock.now_ms().saturating_sub(ms);
+                let found = match &shares.tier {
                     Some(tier) => tier.offset_for_timestamp(&self.partition, timestamp).await,
                     None => log.offset_for_timestamp(timestamp).map_err(Into::into),
                 };
@@ -187,11 +192,11 @@ impl SharedPartition {
     /// Takes a member's acknowledgements. `None` where there is nothing to store.
     pub(crate) fn acknowledge(
         self: &Arc<Self>,
-        broker: &Arc<Broker>,
+        shares: &Arc<SharedPartitions>,
         member_id: &str,
         batches: &[Acknowledgement<'_>],
     ) -> Result<Option<Stored>, AcknowledgeError> {
-        let now_ms = broker.environment().clock.monotonic_ms();
+        let now_ms = shares.node().environment().clock.monotonic_ms();
         let write = match &mut *self.phase.lock() {
             Phase::Active(machine) => machine.acknowledge(member_id, batches, now_ms)?,
             // Nobody has acquired anything of it.
@@ -200,19 +205,23 @@ impl SharedPartition {
                 return Err(AcknowledgeError::NotAcquired(first));
             }
         };
-        Ok(write.map(|write| self.store(broker, write)))
+        Ok(write.map(|write| self.store(shares, write)))
     }
 
     /// Gives back what a member holds. `None` if that is nothing.
-    pub(super) fn release(self: &Arc<Self>, broker: &Arc<Broker>, member_id: &str) -> Option<Stored> {
+    pub(super) fn release(
+        self: &Arc<Self>,
+        shares: &Arc<SharedPartitions>,
+        member_id: &str,
+    ) -> Option<Stored> {
         let write = match &mut *self.phase.lock() {
             Phase::Active(machine) => machine.release(member_id),
             Phase::Loading | Phase::Ended(_) => None,
         };
-        write.map(|write| self.store(broker, write))
+        write.map(|write| self.store(shares, write))
     }
 
-    pub(super) fn run_timer(self: &Arc<Self>, broker: &Arc<Broker>, now_ms: i64) {
+    pub(super) fn run_timer(self: &Arc<Self>, shares: &Arc<SharedPartitions>, now_ms: i64) {
         let write = match &mut *self.phase.lock() {
             Phase::Active(machine) => {
                 let write = machine.on_timer(now_ms);
@@ -223,28 +232,28 @@ impl SharedPartition {
         };
         if let Some(write) = write {
             // Its outcome is followed whether anybody waits for it or not.
-            drop(self.store(broker, write));
+            drop(self.store(shares, write));
             self.changed.wake_all();
         }
     }
 
     /// Brings state to the share coordinator, whatever becomes of whoever caused it.
-    pub(super) fn store(self: &Arc<Self>, broker: &Arc<Broker>, write: StateWrite) -> Stored {
+    pub(super) fn store(self: &Arc<Self>, shares: &Arc<SharedPartitions>, write: StateWrite) -> Stored {
         let (sender, receiver) = oneshot::channel();
-        let (shared, broker) = (self.clone(), broker.clone());
-        broker.clone().environment().spawn(Place::Control, move || async move {
+        let (shared, shares) = (self.clone(), shares.clone());
+        shares.clone().node().environment().spawn(Place::Control, move || async move {
             let id = write.id;
-            let stored = broker.ask_share_coordinator(&shared.key, change_of(write)).await;
+            let stored = shares.coordinators().ask_share_coordinator(&shared.key, change_of(write)).await;
             let outcome = stored.map(|_| ()).map_err(of_coordinator);
             let letters = shared.written(id, outcome.is_ok());
             if let Err(error) = outcome
                 && is_final(error)
             {
-                broker.shared_partitions().forget(&shared, error);
+                shares.forget(&shared, error);
             }
             shared.changed.wake_all();
             let _ = sender.send(outcome);
-            shared.bury(&broker, letters);
+            shared.bury(&shares, letters);
         });
         receiver
     }
@@ -261,13 +270,13 @@ impl SharedPartition {
     }
 
     /// The records are in the dead-letter topic, or cannot be brought there.
-    pub(super) fn dead_lettered(self: &Arc<Self>, broker: &Arc<Broker>, letter: &DeadLetter) {
+    pub(super) fn dead_lettered(self: &Arc<Self>, shares: &Arc<SharedPartitions>, letter: &DeadLetter) {
         let write = match &mut *self.phase.lock() {
             Phase::Active(machine) => machine.dead_lettered(letter),
             Phase::Loading | Phase::Ended(_) => None,
         };
         if let Some(write) = write {
-            drop(self.store(broker, write));
+            drop(self.store(shares, write));
         }
     }
 

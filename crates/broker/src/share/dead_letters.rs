@@ -13,9 +13,9 @@ use klamm_protocol::{ErrorCode, Records};
 use klamm_records::{BatchBuilder, DecompressLimits, Header, NewRecord, any_batches};
 use klamm_replica::share::{DeadLetter, DeadLetterCause};
 
+use super::SharedPartitions;
 use super::settings::ShareSettings;
 use super::shared_partition::SharedPartition;
-use crate::broker::Broker;
 use crate::environment::Place;
 use crate::limits::{DEAD_LETTER_ATTEMPTS_MAX, DEAD_LETTER_RETRY_MS};
 
@@ -46,14 +46,14 @@ type Original = (i64, Option<Vec<u8>>, Option<Vec<u8>>);
 
 impl SharedPartition {
     /// Brings records to the dead-letter topic, and then lets the group go on without them.
-    pub(super) fn bury(self: &Arc<Self>, broker: &Arc<Broker>, letters: Vec<DeadLetter>) {
+    pub(super) fn bury(self: &Arc<Self>, shares: &Arc<SharedPartitions>, letters: Vec<DeadLetter>) {
         if letters.is_empty() {
             return;
         }
-        let (shared, broker) = (self.clone(), broker.clone());
-        broker.clone().environment().spawn(Place::Control, move || async move {
+        let (shared, shares) = (self.clone(), shares.clone());
+        shares.clone().node().environment().spawn(Place::Control, move || async move {
             for letter in &letters {
-                if let Err(error) = shared.write_letter(&broker, letter).await {
+                if let Err(error) = shared.write_letter(&shares, letter).await {
                     let (topic, index) = (shared.partition.topic(), shared.partition.index());
                     let DeadLetter { first_offset, last_offset, .. } = letter;
                     tracing::warn!(
@@ -62,23 +62,28 @@ impl SharedPartition {
                         shared.key().group_id
                     );
                 }
-                shared.dead_lettered(&broker, letter);
+                shared.dead_lettered(&shares, letter);
             }
         });
     }
 
-    async fn write_letter(&self, broker: &Arc<Broker>, letter: &DeadLetter) -> Result<(), BuryError> {
-        let settings = ShareSettings::of(&self.key().group_id, &broker.image(), &broker.config());
+    async fn write_letter(
+        &self,
+        shares: &Arc<SharedPartitions>,
+        letter: &DeadLetter,
+    ) -> Result<(), BuryError> {
+        let settings =
+            ShareSettings::of(&self.key().group_id, &shares.node().image(), &shares.node().config());
         let topic = settings.dead_letter_topic.as_deref().ok_or(BuryError::NoTopic)?;
-        check_topic(broker, topic).await?;
+        check_topic(shares, topic).await?;
         let mut rest = *letter;
         while rest.first_offset <= rest.last_offset {
             let (originals, last_offset) = match settings.copies_dead_letters {
                 true => self.originals(&rest),
                 false => (Vec::new(), rest.last_offset),
             };
-            for batch in self.batches(&DeadLetter { last_offset, ..rest }, &originals, broker, topic) {
-                produce_with_retries(broker, topic, self.partition.index(), &batch).await?;
+            for batch in self.batches(&DeadLetter { last_offset, ..rest }, &originals, shares, topic) {
+                produce_with_retries(shares, topic, self.partition.index(), &batch).await?;
             }
             rest.first_offset = last_offset + 1;
         }
@@ -110,13 +115,16 @@ impl SharedPartition {
         &self,
         letter: &DeadLetter,
         originals: &[Original],
-        broker: &Broker,
+        shares: &SharedPartitions,
         topic: &str,
     ) -> Vec<Vec<u8>> {
-        let size_max =
-            broker.hosted().partition(topic, 0).map(|partition| partition.config().max_message_bytes);
+        let size_max = shares
+            .replicas()
+            .hosted()
+            .partition(topic, 0)
+            .map(|partition| partition.config().max_message_bytes);
         let size_max = size_max.unwrap_or(READ_BYTES as i32).max(1) as usize;
-        let (now_ms, mut batches) = (broker.environment().clock.now_ms(), Vec::new());
+        let (now_ms, mut batches) = (shares.node().environment().clock.now_ms(), Vec::new());
         let mut builder = BatchBuilder::new(0);
         for offset in letter.first_offset..=letter.last_offset {
             let original = originals.binary_search_by_key(&offset, |(offset, ..)| *offset);
@@ -157,61 +165,66 @@ impl SharedPartition {
     }
 }
 
-async fn check_topic(broker: &Broker, topic: &str) -> Result<(), BuryError> {
-    let prefix = broker.config().errors_deadletterqueue_topic_name_prefix.clone();
+async fn check_topic(shares: &SharedPartitions, topic: &str) -> Result<(), BuryError> {
+    let prefix = shares.node().config().errors_deadletterqueue_topic_name_prefix.clone();
     if !topic.starts_with(&prefix) || topic.starts_with("__") {
         return Err(BuryError::Prefix(prefix));
     }
-    let exists = || broker.image().topics.by_name(topic).is_some();
-    if !exists() && broker.config().errors_deadletterqueue_auto_create_topics_enable {
-        broker.create_dead_letter_topic(topic).await;
+    let exists = || shares.node().image().topics.by_name(topic).is_some();
+    if !exists() && shares.node().config().errors_deadletterqueue_auto_create_topics_enable {
+        shares.coordinators().create_dead_letter_topic(topic).await;
     }
     if !exists() {
         return Err(BuryError::NoTopic);
     }
-    let image = broker.image();
+    let image = shares.node().image();
     let allows = image.configs.get(&ConfigResource::topic(topic), TOPIC_ALLOWS);
     let allows = allows.is_some_and(|text| text.trim().eq_ignore_ascii_case("true"));
     if allows { Ok(()) } else { Err(BuryError::NotAllowed) }
 }
 
 async fn produce_with_retries(
-    broker: &Broker,
+    shares: &SharedPartitions,
     topic: &str,
     source_index: i32,
     batch: &[u8],
 ) -> Result<(), BuryError> {
     for _ in 1..DEAD_LETTER_ATTEMPTS_MAX {
-        match produce(broker, topic, source_index, batch).await {
+        match produce(shares, topic, source_index, batch).await {
             Ok(()) => return Ok(()),
             Err(BuryError::Refused(code)) if !code.is_retriable() => return Err(BuryError::Refused(code)),
             Err(_) => tokio::time::sleep(Duration::from_millis(DEAD_LETTER_RETRY_MS)).await,
         }
     }
-    produce(broker, topic, source_index, batch).await
+    produce(shares, topic, source_index, batch).await
 }
 
 /// Writes a batch to the dead-letter topic, as any producer would.
-async fn produce(broker: &Broker, topic: &str, source_index: i32, batch: &[u8]) -> Result<(), BuryError> {
+async fn produce(
+    shares: &SharedPartitions,
+    topic: &str,
+    source_index: i32,
+    batch: &[u8],
+) -> Result<(), BuryError> {
     let (request, endpoint) = {
-        let image = broker.image();
+        let image = shares.node().image();
         let known = image.topics.by_name(topic).ok_or(BuryError::NoTopic)?;
         let index = source_index % (known.partition_count() as i32).max(1);
         let leader = known.partition(index).and_then(|state| image.cluster.broker(state.leader));
-        let endpoint = leader.and_then(|leader| leader.endpoint(broker.fetchers().listener()));
+        let endpoint = leader.and_then(|leader| leader.endpoint(shares.node().inter_broker_listener()));
         let partition = PartitionProduceData { index, records: Some(Records::Bytes(batch.to_vec().into())) };
         let topic = TopicProduceData {
             name: topic.to_owned().into(),
             topic_id: known.id,
             partition_data: vec![partition],
         };
-        let timeout_ms = broker.config().request_timeout_ms;
+        let timeout_ms = shares.node().config().request_timeout_ms;
         let request =
             ProduceRequest { acks: -1, timeout_ms, topic_data: vec![topic], ..ProduceRequest::default() };
         (request, endpoint.cloned().ok_or(BuryError::NoLeader)?)
     };
-    let patience = Duration::from_millis(broker.config().request_timeout_ms.max(1) as u64);
-    let response = broker.peers().call(&endpoint.host, endpoint.port, &request, patience).await?;
+    let patience = Duration::from_millis(shares.node().config().request_timeout_ms.max(1) as u64);
+    let response = shares.replicas().peers().call(&endpoint.host, endpoint.port, &request, patience).await?;
     let answers = response.responses.iter().flat_map(|topic| &topic.partition_responses);
     match answers.map(|partition| partition.error_code).find(|code| code.is_error()) {
         Some(error) => Err(BuryError::Refused(error)),

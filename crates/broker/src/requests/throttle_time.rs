@@ -9,7 +9,7 @@ use klamm_protocol::messages::{
 };
 use klamm_protocol::{ApiKey, Decode, Encode, Reader, Writer, frame, header};
 
-use crate::connections::request::Response;
+use crate::response::Response;
 
 /// Raises the throttle time to at least `wait_ms`, and returns it. `None` if the response has none.
 pub(crate) fn raise(response: &mut Response, version: i16, wait_ms: i32) -> Option<i32> {

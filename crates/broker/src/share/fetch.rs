@@ -8,12 +8,12 @@ use klamm_replica::Wanted;
 use klamm_replica::share::{AcquiredRecords, Acquisition, FetchedBatches, SharePartition, mark_aborted};
 use tokio::sync::Notify;
 
+use super::SharedPartitions;
 use super::log_batches::{Reach, log_batches, narrow};
 use super::settings::ShareSettings;
 use super::shared_partition::{Phase, SharedPartition};
-use crate::broker::Broker;
-use crate::metrics::Traffic;
 use crate::replicas::partition::Reader;
+use crate::replicas::traffic::Traffic;
 use crate::tier::RemoteWish;
 
 /// What a member wants of a partition.
@@ -22,7 +22,7 @@ pub(crate) struct Wish<'w> {
     pub(crate) bytes_max: usize,
     /// Whether a whole batch is given even if it is larger.
     pub(crate) min_one_batch: bool,
-    pub(crate) broker: &'w Arc<Broker>,
+    pub(crate) shares: &'w Arc<SharedPartitions>,
     /// Notified when records from tiered storage have arrived.
     pub(crate) woken: &'w Arc<Notify>,
     /// The request's limit, which is the size of reads from tiered storage.
@@ -100,7 +100,7 @@ impl SharedPartition {
         if fetched.is_remote {
             let wanted = self.wanted(fetch_offset, wish.request_bytes_max);
             let (room, woken) = ((!wish.min_one_batch).then_some(wish.bytes_max), Some(wish.woken));
-            RemoteWish { wanted, reader, room, broker: wish.broker, woken }
+            RemoteWish { wanted, reader, room, tier: wish.shares.tier.as_ref(), woken }
                 .serve(&self.partition, &mut fetched);
         }
         match fetched.error_code {

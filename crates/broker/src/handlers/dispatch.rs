@@ -11,15 +11,12 @@ use klamm_protocol::{ApiKey, ErrorCode, Reader};
 use tokio::time::Instant;
 
 use crate::broker::Broker;
-use crate::connections::forwarding;
-use crate::connections::peer::ListenerRole;
-use crate::connections::peer::Peer;
-use crate::connections::refusals::{self, Refusal};
-use crate::connections::request::{HandlerResult, Outcome, RequestContext, RequestError};
-use crate::handlers;
-use crate::security::access;
+use crate::handlers::{self, forwarding};
+use crate::requests::refusals::{self, Refusal};
+use crate::requests::{RequestContext, access, request_quota};
+use crate::response::{HandlerResult, Outcome, RequestError};
 use crate::security::authentication::{self, Admission};
-use crate::security::request_quota;
+use crate::security::peer::{ListenerRole, Peer};
 
 /// A handler of one API.
 type Handler = fn(&RequestContext<'_>, Reader<'_>) -> HandlerResult;
@@ -236,7 +233,7 @@ pub(crate) fn handle(
     received_at: Instant,
 ) -> HandlerResult {
     if peer.session.awaits_raw_message() {
-        return authentication::answer_raw(broker, peer, frame, received_at);
+        return authentication::answer_raw(broker.security(), peer, frame, received_at);
     }
     let mut reader = Reader::new(frame);
     let (api, header) = header::decode_request(&mut reader).map_err(RequestError::Header)?;

@@ -4,18 +4,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::SharedPartitions;
-use crate::broker::Broker;
 
-pub(super) async fn run(all: &SharedPartitions, broker: &Arc<Broker>) {
+pub(super) async fn run(shares: &Arc<SharedPartitions>) {
     loop {
-        let now_ms = broker.environment().clock.monotonic_ms();
-        let partitions: Vec<_> = all.partitions.lock().values().cloned().collect();
+        let now_ms = shares.node().environment().clock.monotonic_ms();
+        let partitions: Vec<_> = shares.partitions.lock().values().cloned().collect();
         partitions
             .iter()
             .filter(|shared| shared.deadline_ms() <= now_ms)
-            .for_each(|shared| shared.run_timer(broker, now_ms));
+            .for_each(|shared| shared.run_timer(shares, now_ms));
         let next_ms = partitions.iter().map(|shared| shared.deadline_ms()).min().unwrap_or(i64::MAX);
-        let rescheduled = all.rescheduled.notified();
+        let rescheduled = shares.rescheduled.notified();
         if next_ms == i64::MAX {
             rescheduled.await;
         } else {

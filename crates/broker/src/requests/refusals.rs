@@ -6,8 +6,9 @@
 use klamm_protocol::messages::*;
 use klamm_protocol::{ApiKey, ErrorCode, Reader};
 
-use crate::connections::request::{HandlerResult, RequestContext};
-use crate::security::access::reason;
+use crate::requests::RequestContext;
+use crate::requests::access::reason;
+use crate::response::HandlerResult;
 
 /// From this version on the protocol's name in a JoinGroup response may be null.
 const NULL_PROTOCOL_SINCE: i16 = 7;
@@ -35,7 +36,7 @@ macro_rules! refuse_share_states {
 }
 
 /// Answers a request with nothing but an error.
-pub(super) type Refusal = fn(&RequestContext<'_>, Reader<'_>, ErrorCode) -> HandlerResult;
+pub(crate) type Refusal = fn(&RequestContext<'_>, Reader<'_>, ErrorCode) -> HandlerResult;
 
 /// A response with the error code and these fields.
 macro_rules! bare {
@@ -55,7 +56,7 @@ macro_rules! worded {
 }
 
 /// Returns the refusal of an API. `None` if its handler checks each resource, or has a refusal itself.
-pub(super) fn of(api: ApiKey) -> Option<Refusal> {
+pub(crate) fn of(api: ApiKey) -> Option<Refusal> {
     let refusal: Refusal = match api {
         ApiKey::Fetch => bare!(FetchResponse),
         ApiKey::Heartbeat => bare!(HeartbeatResponse),

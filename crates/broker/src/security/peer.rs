@@ -7,6 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use crate::controller::dead_brokers::Incarnation;
 use crate::security::authentication::Session;
 
 /// Who is at the other end of a connection.
@@ -69,11 +70,4 @@ pub(crate) enum ListenerRole {
     Broker,
     /// The controller quorum's own requests.
     Controller,
-}
-
-/// One start of a broker.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Incarnation {
-    pub(crate) broker_id: i32,
-    pub(crate) broker_epoch: i64,
 }

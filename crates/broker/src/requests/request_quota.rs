@@ -10,9 +10,9 @@ use klamm_protocol::ApiKey;
 use tokio::time::Instant;
 
 use super::access;
-use super::client_quotas::{Account, Quota};
-use crate::connections::request::{HandlerResult, LaterResponse, Outcome, RequestContext, Response};
-use crate::connections::throttle_time;
+use crate::requests::{RequestContext, throttle_time};
+use crate::response::{HandlerResult, LaterResponse, Outcome, Response};
+use crate::security::client_quotas::{Account, Quota};
 
 /// Handles a request, and charges the client for the thread's time if it has a quota.
 pub(crate) fn metered(context: &RequestContext<'_>, handle: impl FnOnce() -> HandlerResult) -> HandlerResult {

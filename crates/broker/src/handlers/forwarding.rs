@@ -16,12 +16,11 @@ use klamm_protocol::{ApiKey, Decode, Encode, ErrorCode, IntoStatic, Reader, Requ
 use tokio::time::Instant;
 
 use crate::broker::Broker;
-use crate::connections::dispatch;
-use crate::connections::peer::ListenerRole;
-use crate::connections::peer::Peer;
-use crate::connections::request::{Outcome, RequestContext, RequestError, Response};
-use crate::connections::throttle_time;
 use crate::controller::ActiveController;
+use crate::handlers::dispatch;
+use crate::requests::{RequestContext, throttle_time};
+use crate::response::{Outcome, RequestError, Response};
+use crate::security::peer::{ListenerRole, Peer};
 
 /// A request on its way to the active controller.
 struct Forwarded {
@@ -117,7 +116,7 @@ impl Forwarded {
                 false => self.try_there(&controller, deadline).await.transpose(),
             }
         };
-        let answer = self.broker.until_controller_answers(deadline, attempt).await;
+        let answer = self.broker.controller_client().until_controller_answers(deadline, attempt).await;
         answer.unwrap_or_else(|| self.refuse(ErrorCode::REQUEST_TIMED_OUT))
     }
 
@@ -145,7 +144,12 @@ impl Forwarded {
     ) -> Result<Option<Response>, RequestError> {
         let envelope = self.envelope()?;
         let left = deadline.saturating_duration_since(Instant::now());
-        let called = self.broker.controllers().call(&controller.host, controller.port, &envelope, left).await;
+        let called = self
+            .broker
+            .controller_client()
+            .controllers()
+            .call(&controller.host, controller.port, &envelope, left)
+            .await;
         let answer = match called {
             Ok(answer) => answer,
             Err(error) => {

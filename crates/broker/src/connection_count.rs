@@ -58,7 +58,7 @@ impl ConnectionCount {
     }
 
     /// Waits until fewer than `max` connections are open, as long as that takes, and takes a place.
-    pub(super) async fn place(&self, max: impl Fn() -> usize) {
+    pub(crate) async fn place(&self, max: impl Fn() -> usize) {
         let take = |open: usize| (open < max()).then_some(open + 1);
         let mut is_told = false;
         loop {
@@ -75,7 +75,7 @@ impl ConnectionCount {
     }
 
     /// Counts a connection, unless its address has too many.
-    pub(super) fn admit(&self, ip: IpAddr, max_per_ip: usize) -> Result<u64, Refused> {
+    pub(crate) fn admit(&self, ip: IpAddr, max_per_ip: usize) -> Result<u64, Refused> {
         let mut per_ip = self.per_ip.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
         let count = per_ip.entry(ip).or_default();
         if *count >= max_per_ip {
@@ -88,13 +88,13 @@ impl ConnectionCount {
     }
 
     /// Gives a place back.
-    pub(super) fn give_back(&self) {
+    pub(crate) fn give_back(&self) {
         self.limited.fetch_sub(1, Ordering::Relaxed);
         self.freed.notify_waiters();
     }
 
     /// A connection that was admitted has ended.
-    pub(super) fn leave(&self, ip: IpAddr) {
+    pub(crate) fn leave(&self, ip: IpAddr) {
         self.open.fetch_sub(1, Ordering::Relaxed);
         self.closed.fetch_add(1, Ordering::Relaxed);
         let mut per_ip = self.per_ip.lock().unwrap_or_else(|poisoned| poisoned.into_inner());

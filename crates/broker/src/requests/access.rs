@@ -11,9 +11,10 @@ use klamm_protocol::messages::{
 use klamm_protocol::{ApiKey, ErrorCode, Reader};
 use klamm_security::acl::{Operation, ResourceType};
 
-use super::authorization::Resource;
-use crate::connections::peer::ListenerRole;
-use crate::connections::request::{RequestContext, RequestError};
+use crate::requests::RequestContext;
+use crate::response::RequestError;
+use crate::security::authorization::Resource;
+use crate::security::peer::ListenerRole;
 
 /// From this version on AddPartitionsToTxn is a request of brokers.
 const BROKERS_ADD_PARTITIONS_SINCE: i16 = 4;
@@ -139,7 +140,7 @@ fn need(api: ApiKey, version: i16, role: ListenerRole) -> Need {
 
 /// Checks the rights for a request as a whole.
 pub(crate) fn check(context: &RequestContext<'_>, body: &Reader<'_>) -> Result<Verdict, RequestError> {
-    if context.broker.security.authorizer().is_none() {
+    if context.broker.security().authorizer().is_none() {
         return Ok(Ok(()));
     }
     let api = context.responder().api;
@@ -163,7 +164,8 @@ pub(super) fn is_between_nodes(context: &RequestContext<'_>) -> bool {
     let api = context.responder().api;
     let is_for_nodes = api == ApiKey::WriteTxnMarkers
         || matches!(need(api, context.version, context.peer.role), Need::Cluster(Operation::ClusterAction));
-    is_for_nodes && context.broker.may_see(context.peer, Operation::ClusterAction, Resource::Cluster)
+    is_for_nodes
+        && context.broker.security().may_see(context.peer, Operation::ClusterAction, Resource::Cluster)
 }
 
 /// Returns the error message that goes with a refusal.
@@ -196,7 +198,7 @@ pub(crate) fn check_config(
 
 /// Markers are written by brokers, and by administrators who abort a hanging transaction.
 fn may_write_markers(context: &RequestContext<'_>, _: Reader<'_>) -> Result<Verdict, RequestError> {
-    Ok(match context.broker.may_see(context.peer, Operation::Alter, Resource::Cluster) {
+    Ok(match context.broker.security().may_see(context.peer, Operation::Alter, Resource::Cluster) {
         true => Ok(()),
         false => context.check(Operation::ClusterAction, Resource::Cluster),
     })
@@ -210,7 +212,9 @@ fn may_get_producer_id(context: &RequestContext<'_>, mut body: Reader<'_>) -> Re
             context.check(Operation::Write, id).and_then(|()| context.check(Operation::TwoPhaseCommit, id))
         }
         Some(id) => context.check(Operation::Write, id),
-        None if context.broker.may_to_any(context.peer, Operation::Write, ResourceType::Topic) => Ok(()),
+        None if context.broker.security().may_to_any(context.peer, Operation::Write, ResourceType::Topic) => {
+            Ok(())
+        }
         None => context.check(Operation::IdempotentWrite, Resource::Cluster),
     })
 }

@@ -25,11 +25,16 @@ pub(crate) use fetch::{Taken, Wish};
 pub(crate) use settings::ShareSettings;
 pub(crate) use shared_partition::{SharedPartition, Stored};
 
-use crate::broker::Broker;
+use crate::coordinators::Coordinators;
 use crate::environment::Place;
+use crate::node::Node;
+use crate::replicas::Replicas;
+use crate::tier::Tier;
 
 /// The share sessions of this broker, and the partitions that they fetch.
 pub(crate) struct SharedPartitions {
+    coordinators: Arc<Coordinators>,
+    tier: Option<Tier>,
     sessions: Mutex<ShareSessions>,
     partitions: Mutex<BTreeMap<ShareStateKey, Arc<SharedPartition>>>,
     /// Notified when a lock expires earlier than any before.
@@ -37,13 +42,28 @@ pub(crate) struct SharedPartitions {
 }
 
 impl SharedPartitions {
-    /// None yet, with room for `sessions_max` sessions.
-    pub(crate) fn new(sessions_max: usize) -> Self {
+    /// None yet.
+    pub(crate) fn new(coordinators: Arc<Coordinators>, tier: Option<Tier>) -> Self {
+        let sessions_max = coordinators.node().config().group_share_max_share_sessions.max(0) as usize;
         Self {
+            coordinators,
+            tier,
             sessions: Mutex::new(ShareSessions::new(sessions_max)),
             partitions: Mutex::default(),
             rescheduled: Arc::default(),
         }
+    }
+
+    fn node(&self) -> &Node {
+        self.coordinators.node()
+    }
+
+    fn replicas(&self) -> &Replicas {
+        self.coordinators.replicas()
+    }
+
+    fn coordinators(&self) -> &Arc<Coordinators> {
+        &self.coordinators
     }
 
     pub(crate) fn sessions(&self) -> MutexGuard<'_, ShareSessions> {
@@ -60,12 +80,11 @@ impl SharedPartitions {
     /// # Errors
     /// Where the partition is not led here.
     pub(crate) fn find(
-        &self,
-        broker: &Arc<Broker>,
+        self: &Arc<Self>,
         group_id: &str,
         at: SessionPartition,
     ) -> Result<Arc<SharedPartition>, ErrorCode> {
-        let partition = broker.partition_by_id(at.topic_id, at.partition)?;
+        let partition = self.replicas().partition_by_id(at.topic_id, at.partition)?;
         let leadership = partition.leadership();
         if !leadership.is_here {
             return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
@@ -84,8 +103,8 @@ impl SharedPartitions {
             earlier.end(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         }
         drop(partitions);
-        let (broker, loading) = (broker.clone(), shared.clone());
-        broker.clone().environment().spawn(Place::Control, move || loading.load(broker));
+        let (shares, loading) = (self.clone(), shared.clone());
+        self.node().environment().spawn(Place::Control, move || loading.load(shares));
         Ok(shared)
     }
 
@@ -100,16 +119,11 @@ impl SharedPartitions {
     }
 
     /// Gives back what a member holds of these partitions, whose session is over.
-    pub(crate) fn release(
-        self: &Arc<Self>,
-        broker: &Arc<Broker>,
-        session: &ShareSessionKey,
-        partitions: &[SessionPartition],
-    ) {
+    pub(crate) fn release(self: &Arc<Self>, session: &ShareSessionKey, partitions: &[SessionPartition]) {
         let held = partitions.iter().filter_map(|at| self.known(&session.group_id, *at));
-        let stored: Vec<_> = held.filter_map(|shared| shared.release(broker, &session.member_id)).collect();
+        let stored: Vec<_> = held.filter_map(|shared| shared.release(self, &session.member_id)).collect();
         let (all, group_id) = (self.clone(), session.group_id.clone());
-        broker.environment().spawn(Place::Control, move || async move {
+        self.node().environment().spawn(Place::Control, move || async move {
             for outcome in stored {
                 let _ = outcome.await;
             }
@@ -131,19 +145,19 @@ impl SharedPartitions {
     }
 
     /// A connection has ended, and with it the sessions that were opened on it.
-    pub(crate) fn disconnected(self: &Arc<Self>, broker: &Arc<Broker>, connection_id: u64) {
+    pub(crate) fn disconnected(self: &Arc<Self>, connection_id: u64) {
         let mut sessions = self.sessions.lock();
         if sessions.is_empty() {
             return;
         }
         let ended = sessions.disconnected(connection_id);
         drop(sessions);
-        ended.iter().for_each(|(session, partitions)| self.release(broker, session, partitions));
+        ended.iter().for_each(|(session, partitions)| self.release(session, partitions));
     }
 
     /// Runs the locks' timers for ever.
-    pub(crate) async fn run_timers(self: Arc<Self>, broker: Arc<Broker>) {
-        timers::run(&self, &broker).await;
+    pub(crate) async fn run_timers(self: Arc<Self>) {
+        timers::run(&self).await;
     }
 }
 

@@ -1,0 +1,210 @@
+//! What every part of a node reads: its environment, its identity, its settings and the cluster's metadata.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
+
+use arc_swap::{ArcSwap, Guard};
+use klamm_config::{BrokerConfig, Layers, NodeConfig, Roles};
+use klamm_metadata::MetadataImage;
+use klamm_net::SocketBuffers;
+use klamm_protocol::Uuid;
+use tokio::sync::{Notify, watch};
+
+use crate::environment::{Environment, random_uuid};
+use crate::limits::METADATA_WAIT_MS_MAX;
+
+/// A broker, a controller, or both.
+pub(crate) struct Node {
+    environment: Environment,
+    node_id: i32,
+    incarnation_id: Uuid,
+    roles: Roles,
+    controller_listener: String,
+    inter_broker_listener: String,
+    cluster_id: String,
+    layers: ArcSwap<Layers>,
+    config: ArcSwap<BrokerConfig>,
+    image: ArcSwap<MetadataImage>,
+    image_changes: watch::Sender<()>,
+    epoch: AtomicI64,
+    heartbeat_due: Notify,
+    stopping: watch::Sender<bool>,
+}
+
+impl Node {
+    /// Returns a node that has no metadata yet and is not registered.
+    pub(crate) fn new(
+        environment: Environment,
+        node: &NodeConfig,
+        cluster_id: String,
+        layers: Layers,
+        config: BrokerConfig,
+    ) -> Self {
+        Self {
+            incarnation_id: random_uuid(&environment),
+            environment,
+            node_id: node.node_id,
+            roles: node.roles,
+            controller_listener: node.controller_listener_names.first().cloned().unwrap_or_default(),
+            inter_broker_listener: node.inter_broker_listener.clone(),
+            cluster_id,
+            layers: ArcSwap::from_pointee(layers),
+            config: ArcSwap::from_pointee(config),
+            image: ArcSwap::default(),
+            image_changes: watch::Sender::new(()),
+            epoch: AtomicI64::new(-1),
+            heartbeat_due: Notify::new(),
+            stopping: watch::Sender::new(false),
+        }
+    }
+
+    pub(crate) fn environment(&self) -> &Environment {
+        &self.environment
+    }
+
+    pub(crate) fn node_id(&self) -> i32 {
+        self.node_id
+    }
+
+    /// Drawn at each start.
+    pub(crate) fn incarnation_id(&self) -> Uuid {
+        self.incarnation_id
+    }
+
+    pub(crate) fn roles(&self) -> Roles {
+        self.roles
+    }
+
+    /// The name of the listener by which controllers reach each other.
+    pub(crate) fn controller_listener(&self) -> &str {
+        &self.controller_listener
+    }
+
+    /// The name of the listener by which brokers reach each other.
+    pub(crate) fn inter_broker_listener(&self) -> &str {
+        &self.inter_broker_listener
+    }
+
+    pub(crate) fn cluster_id(&self) -> &str {
+        &self.cluster_id
+    }
+
+    /// The offset at which this broker registered, −1 before that.
+    pub(crate) fn epoch(&self) -> i64 {
+        self.epoch.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_epoch(&self, epoch: i64) {
+        self.epoch.store(epoch, Ordering::Relaxed);
+    }
+
+    /// The settings in force.
+    pub(crate) fn config(&self) -> Guard<Arc<BrokerConfig>> {
+        self.config.load()
+    }
+
+    /// Where each setting comes from.
+    pub(crate) fn layers(&self) -> Guard<Arc<Layers>> {
+        self.layers.load()
+    }
+
+    pub(crate) fn set_config(&self, config: BrokerConfig) {
+        self.config.store(Arc::new(config));
+    }
+
+    pub(crate) fn set_layers(&self, layers: Layers) {
+        self.layers.store(Arc::new(layers));
+    }
+
+    /// The cluster's metadata as this broker knows it.
+    pub(crate) fn image(&self) -> Guard<Arc<MetadataImage>> {
+        self.image.load()
+    }
+
+    /// Makes `image` the one that requests are answered from.
+    pub(crate) fn publish_image(&self, image: Arc<MetadataImage>) {
+        self.image.store(image);
+        self.image_changes.send_replace(());
+    }
+
+    /// Changes whenever the image has.
+    pub(crate) fn image_changes(&self) -> watch::Receiver<()> {
+        self.image_changes.subscribe()
+    }
+
+    /// Waits until the metadata here is what was asked for, as it soon is where the controller that changed
+    /// it is another node's.
+    pub(crate) async fn wait_for_image(&self, is_awaited: impl Fn(&MetadataImage) -> bool) {
+        let mut changes = self.image_changes.subscribe();
+        let awaited = async {
+            while !is_awaited(&self.image()) {
+                if changes.changed().await.is_err() {
+                    return;
+                }
+            }
+        };
+        let _ = tokio::time::timeout(Duration::from_millis(METADATA_WAIT_MS_MAX), awaited).await;
+    }
+
+    /// Where another broker listens for brokers. `None` while it is fenced.
+    pub(crate) fn peer_address(&self, broker_id: i32) -> Option<(String, u16)> {
+        let image = self.image();
+        let broker = image.cluster.broker(broker_id).filter(|broker| !broker.fenced)?;
+        let endpoint = broker.endpoint(&self.inter_broker_listener)?;
+        Some((endpoint.host.clone(), endpoint.port))
+    }
+
+    /// How long to wait for another broker's answer to one request.
+    pub(crate) fn request_timeout(&self) -> Duration {
+        Duration::from_millis(self.config().request_timeout_ms.max(1) as u64)
+    }
+
+    /// How long to wait for the controller's answer to one request.
+    pub(crate) fn controller_timeout(&self) -> Duration {
+        Duration::from_millis(self.config().controller_socket_timeout_ms.max(1) as u64)
+    }
+
+    /// The sizes of sockets' buffers, where the settings name them. Kafka's default, 100 KiB, is not applied:
+    /// the kernel does better when it is left alone.
+    pub(crate) fn socket_buffers(&self) -> SocketBuffers {
+        let (layers, config) = (self.layers(), self.config());
+        let named = |name, bytes: i32| layers.text(name).and_then(|_| usize::try_from(bytes).ok());
+        SocketBuffers {
+            send: named("socket.send.buffer.bytes", config.socket_send_buffer_bytes),
+            receive: named("socket.receive.buffer.bytes", config.socket_receive_buffer_bytes),
+        }
+    }
+
+    /// Sends the next heartbeat before its time.
+    pub(crate) fn heartbeat_soon(&self) {
+        self.heartbeat_due.notify_one();
+    }
+
+    /// Waits for [`Node::heartbeat_soon`].
+    pub(crate) async fn heartbeat_due(&self) {
+        self.heartbeat_due.notified().await;
+    }
+
+    /// Becomes true when the broker stops.
+    pub(crate) fn stopping(&self) -> watch::Receiver<bool> {
+        self.stopping.subscribe()
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        *self.stopping.borrow()
+    }
+
+    /// Tells connections and tasks to end.
+    pub(crate) fn begin_stop(&self) {
+        self.stopping.send_replace(true);
+    }
+
+    pub(crate) fn random_u128(&self) -> u128 {
+        self.environment.random.next_u128()
+    }
+
+    pub(crate) fn random_u32(&self) -> u32 {
+        self.random_u128() as u32
+    }
+}

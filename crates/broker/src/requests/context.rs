@@ -1,0 +1,138 @@
+//! One request on its way through the broker: a handler's context.
+
+use std::cell::Cell;
+use std::future::Future;
+use std::sync::Arc;
+
+use klamm_controller::{Controller, Decision, Step};
+use klamm_protocol::header::RequestHeader;
+use klamm_protocol::{ApiKey, Decode, Encode, ErrorCode, Reader};
+use tokio::time::Instant;
+
+use crate::broker::Broker;
+use crate::controller::NodeRequest;
+use crate::metrics::Pusher;
+use crate::response::{HandlerResult, Outcome, RequestError, Responder};
+use crate::security::peer::Peer;
+
+/// What a handler knows about the request it handles.
+pub(crate) struct RequestContext<'c> {
+    /// The broker.
+    pub(crate) broker: &'c Arc<Broker>,
+    /// Who asks.
+    pub(crate) peer: &'c Arc<Peer>,
+    /// The client's id for itself, empty when it gives none.
+    pub(crate) client_id: &'c str,
+    /// The version of the request and of its answer.
+    pub(crate) version: i16,
+    /// Milliseconds since 1970 at which the request's handling began.
+    pub(crate) now_ms: i64,
+    /// Set by handlers whose request does not count against `request_percentage`.
+    pub(crate) is_exempt: Cell<bool>,
+    responder: Responder,
+}
+
+impl<'c> RequestContext<'c> {
+    pub(crate) fn new(
+        broker: &'c Arc<Broker>,
+        peer: &'c Arc<Peer>,
+        header: &'c RequestHeader<'_>,
+        api: ApiKey,
+        now_ms: i64,
+        received_at: Instant,
+    ) -> Self {
+        let version = header.request_api_version;
+        let responder = Responder { api, version, correlation_id: header.correlation_id, received_at };
+        let client_id = header.client_id.as_deref().unwrap_or_default();
+        Self::resume(broker, peer, client_id, responder, now_ms)
+    }
+
+    /// The request again, when its frame is gone.
+    pub(crate) fn resume(
+        broker: &'c Arc<Broker>,
+        peer: &'c Arc<Peer>,
+        client_id: &'c str,
+        responder: Responder,
+        now_ms: i64,
+    ) -> Self {
+        Self {
+            broker,
+            peer,
+            client_id,
+            version: responder.version,
+            now_ms,
+            is_exempt: Cell::new(false),
+            responder,
+        }
+    }
+
+    /// Reads the request's body. Bytes after it are ignored, as Kafka does.
+    pub(crate) fn decode<'a, T: Decode<'a>>(&self, body: &mut Reader<'a>) -> Result<T, RequestError> {
+        let api = self.responder.api;
+        T::decode(body, self.version).map_err(|error| RequestError::Body { api, error })
+    }
+
+    /// Answers at once.
+    pub(crate) fn respond(&self, message: &impl Encode) -> HandlerResult {
+        Ok(Outcome::Respond(self.responder.encode(message)?))
+    }
+
+    /// Answers at once, and ends the connection.
+    pub(crate) fn respond_last(&self, message: &impl Encode) -> HandlerResult {
+        Ok(Outcome::Last(self.responder.encode(message)?))
+    }
+
+    /// Answers when `wait` is done; later requests of the connection are handled meanwhile.
+    pub(crate) fn respond_later<M: Encode + 'static>(
+        &self,
+        wait: impl Future<Output = Result<M, RequestError>> + 'static,
+    ) -> HandlerResult {
+        let responder = self.responder;
+        Ok(Outcome::Later(Box::pin(async move { responder.encode(&wait.await?) })))
+    }
+
+    /// Answers when `work` is done; later requests of the connection wait for it.
+    pub(crate) fn respond_after<M: Encode + 'static>(
+        &self,
+        work: impl Future<Output = Result<M, RequestError>> + 'static,
+    ) -> HandlerResult {
+        let responder = self.responder;
+        Ok(Outcome::BlocksConnection(Box::pin(async move { responder.encode(&work.await?) })))
+    }
+
+    /// Answers with what the controller decides, once it is committed.
+    pub(crate) fn decide<M: Encode + Send + 'static>(
+        &self,
+        decide: impl FnOnce(&Controller, &mut Step<'_>) -> Decision<M> + Send + 'static,
+    ) -> HandlerResult {
+        let controller = self.broker.controller().clone();
+        self.respond_after(
+            async move { controller.decide(decide).await.map_err(|_| RequestError::NotController) },
+        )
+    }
+
+    /// The same for a request of another node, which learns from the answer where there is no active
+    /// controller.
+    pub(crate) fn decide_for_node<R: NodeRequest>(&self, request: R) -> HandlerResult {
+        let controller = self.broker.controller().clone();
+        self.respond_later(async move {
+            let decided = controller.decide_mut(move |controller, step| request.decide(controller, step));
+            Ok(decided.await.unwrap_or_else(|_| R::refused(ErrorCode::NOT_CONTROLLER)))
+        })
+    }
+
+    /// Returns the client as its metrics know it.
+    pub(crate) fn pusher(&self) -> Pusher<'_> {
+        Pusher { node: self.broker, peer: self.peer, client_id: self.client_id }
+    }
+
+    /// When the request's last bytes were read.
+    pub(crate) fn received_at(&self) -> Instant {
+        self.responder.received_at
+    }
+
+    /// What answers this request later.
+    pub(crate) fn responder(&self) -> Responder {
+        self.responder
+    }
+}
