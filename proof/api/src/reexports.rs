@@ -4,13 +4,20 @@ use std::collections::BTreeSet;
 
 use crate::items::is_in_name;
 
+/// Items that the client exports under another name. Their lines keep the first one.
+const RENAMED: [(&str, &str); 3] =
+    [("Operation", "AclOperation"), ("ResourceType", "AclResourceType"), ("Hash", "ScramMechanism")];
+
 /// A crate's name and its lines.
 type Described<'a> = (&'a str, &'a BTreeSet<String>);
 
 /// Returns the lines of `inner` that are about items which the library exports.
 pub(crate) fn reached((library, own): Described<'_>, (inner, lines): Described<'_>) -> Vec<String> {
     let exports_all = own.contains(&format!("pub use {library}::<<{inner}::*>>"));
-    let is_exported = |name: &str| exports_all || own.contains(&format!("pub use {library}::{name}"));
+    let is_exported = |name: &str| {
+        let name = RENAMED.iter().find(|(inner, _)| *inner == name).map_or(name, |(_, outer)| outer);
+        exports_all || own.contains(&format!("pub use {library}::{name}"))
+    };
     let (mut reached, mut names) = (Vec::new(), BTreeSet::new());
     for line in lines {
         let Some((before, rest)) = line.split_once(&format!("{inner}::")) else { continue };
