@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use klamm_http::exposition::{Kind, Page};
+
 /// Something that has metrics of its own.
 pub trait MetricSource: Send + Sync {
     /// Adds the present values.
@@ -11,30 +13,39 @@ pub trait MetricSource: Send + Sync {
 
 /// The values of one scrape. They are displayed grouped by name.
 #[derive(Debug, Default)]
-pub struct Samples(BTreeMap<String, String>);
+pub struct Samples(BTreeMap<String, Page>);
 
 impl Samples {
-    /// Adds a value. A name that ends in `_total` is a counter, any other a gauge.
+    /// Adds a value of a metric that only rises.
+    pub fn counter(&mut self, name: &str, help: &str, labels: &[(&str, &str)], value: f64) {
+        self.family(name, Kind::Counter, help).sample(labels, &value);
+    }
+
+    /// Adds a value of a metric that rises and falls.
+    pub fn gauge(&mut self, name: &str, help: &str, labels: &[(&str, &str)], value: f64) {
+        self.family(name, Kind::Gauge, help).sample(labels, &value);
+    }
+
+    /// Adds a value as [`counter`](Self::counter) does if the name ends in `_total`, and otherwise as
+    /// [`gauge`](Self::gauge) does.
     pub fn add(&mut self, name: &str, help: &str, labels: &[(&str, &str)], value: f64) {
-        let escaped = |text: &str| text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
-        let pairs: Vec<_> =
-            labels.iter().map(|(label, text)| format!("{label}=\"{}\"", escaped(text))).collect();
-        let labels = if pairs.is_empty() { String::new() } else { format!("{{{}}}", pairs.join(",")) };
-        *self.family(name, help) += &format!("{name}{labels} {value}\n");
+        let kind = if name.ends_with("_total") { Kind::Counter } else { Kind::Gauge };
+        self.family(name, kind, help).sample(labels, &value);
     }
 
     /// Returns the lines of a metric, which is listed from now on even without values.
     #[doc(hidden)]
-    pub fn family(&mut self, name: &str, help: &str) -> &mut String {
-        let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
-        self.0
-            .entry(name.to_owned())
-            .or_insert_with(|| format!("# HELP {name} {help}\n# TYPE {name} {kind}\n"))
+    pub fn family(&mut self, name: &str, kind: Kind, help: &str) -> &mut Page {
+        self.0.entry(name.to_owned()).or_insert_with(|| {
+            let mut page = Page::default();
+            page.family(name, kind, help);
+            page
+        })
     }
 }
 
 impl fmt::Display for Samples {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.values().try_for_each(|lines| f.write_str(lines))
+        self.0.values().try_for_each(|lines| f.write_str(lines.as_str()))
     }
 }

@@ -34,5 +34,3 @@ pub(crate) const SETTINGS_MAX: usize = 10_000;
 pub(crate) const ALIASES_MAX: usize = 1000;
 /// Items of one JSON list in a request.
 pub(crate) const ITEMS_MAX: usize = 100_000;
-/// Time for the TLS handshake of a REST client.
-pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use klamm_http::exposition::Kind;
 use parking_lot::Mutex;
 
 use crate::herder::Herder;
@@ -11,32 +12,32 @@ use crate::job::Job;
 use crate::{MetricSource, Samples};
 
 macro_rules! counters {
-    ($($variant:ident $name:literal $help:literal,)*) => {
+    ($($variant:ident $kind:ident $name:literal $help:literal,)*) => {
         #[derive(Clone, Copy)]
         pub(crate) enum Counter {
             $($variant,)*
         }
 
-        const COUNTERS: &[(Counter, &str, &str)] = &[$((Counter::$variant, $name, $help),)*];
+        const COUNTERS: &[(Counter, Kind, &str, &str)] = &[$((Counter::$variant, Kind::$kind, $name, $help),)*];
     };
 }
 
 counters! {
-    Starts "task_startup_attempts_total" "Starts of the task, automatic restarts included.",
-    Failures "task_failures_total" "Times that the task has failed.",
-    Commits "task_offset_commits_total" "Completed offset commits.",
-    CommitFailures "task_offset_commit_failures_total" "Offset commits of a sink that failed.",
-    Polled "source_task_source_record_poll_total" "Records polled from the source.",
-    Written "source_task_source_record_write_total" "Records acknowledged by the broker.",
-    Read "sink_task_sink_record_read_total" "Records consumed.",
-    Sent "sink_task_sink_record_send_total" "Records accepted by the sink.",
-    Lag "sink_task_sink_record_lag_max" "The largest lag of the task's partitions.",
-    Partitions "sink_task_partition_count" "Partitions assigned to the task.",
-    RecordErrors "task_error_record_errors_total" "Records that could not be processed.",
-    Skipped "task_error_records_skipped_total" "Records skipped under errors.tolerance=all.",
-    Retries "task_error_retries_total" "Retried operations.",
-    ErrorsLogged "task_error_errors_logged_total" "Errors written to the log.",
-    DeadLetters "task_error_deadletterqueue_produce_requests_total" "Records sent to the dead-letter queue.",
+    Starts Counter "task_startup_attempts_total" "Starts of the task, automatic restarts included.",
+    Failures Counter "task_failures_total" "Times that the task has failed.",
+    Commits Counter "task_offset_commits_total" "Completed offset commits.",
+    CommitFailures Counter "task_offset_commit_failures_total" "Offset commits of a sink that failed.",
+    Polled Counter "source_task_source_record_poll_total" "Records polled from the source.",
+    Written Counter "source_task_source_record_write_total" "Records acknowledged by the broker.",
+    Read Counter "sink_task_sink_record_read_total" "Records consumed.",
+    Sent Counter "sink_task_sink_record_send_total" "Records accepted by the sink.",
+    Lag Gauge "sink_task_sink_record_lag_max" "The largest lag of the task's partitions.",
+    Partitions Gauge "sink_task_partition_count" "Partitions assigned to the task.",
+    RecordErrors Counter "task_error_record_errors_total" "Records that could not be processed.",
+    Skipped Counter "task_error_records_skipped_total" "Records skipped under errors.tolerance=all.",
+    Retries Counter "task_error_retries_total" "Retried operations.",
+    ErrorsLogged Counter "task_error_errors_logged_total" "Errors written to the log.",
+    DeadLetters Counter "task_error_deadletterqueue_produce_requests_total" "Records sent to the dead-letter queue.",
 }
 
 /// The counters of one job since it came to this worker or was reconfigured.
@@ -61,8 +62,8 @@ impl Counters {
     }
 
     fn collect(&self, labels: &[(&str, &str)], samples: &mut Samples) {
-        for (counter, name, help) in COUNTERS {
-            samples.add(&format!("kafka_connect_{name}"), help, labels, self.get(*counter) as f64);
+        for (counter, kind, name, help) in COUNTERS {
+            samples.family(&format!("kafka_connect_{name}"), *kind, help).sample(labels, &self.get(*counter));
         }
         self.own.lock().iter().for_each(|source| source.collect(samples));
     }
@@ -91,25 +92,30 @@ pub(crate) fn collect(herder: &Herder, labels: &[(&str, &str)], samples: &mut Sa
         herder.metrics.jobs().into_iter().partition(|(job, _)| job.task.is_some());
     let role = herder.role.borrow();
     let worker = [
-        ("worker_connector_count", "Connectors on this worker.", connectors.len()),
-        ("worker_task_count", "Tasks on this worker.", tasks.len()),
-        ("worker_rebalance_completed_rebalances_total", "Completed rebalances.", role.rebalances as usize),
-        ("worker_rebalance_epoch", "The group's generation.", role.generation as usize),
-        ("worker_rebalance_rebalancing", "1 during a rebalance.", role.is_rebalancing.into()),
-        ("worker_rebalance_leader", "1 on the leader.", role.is_leader.into()),
+        ("worker_connector_count", Kind::Gauge, "Connectors on this worker.", connectors.len()),
+        ("worker_task_count", Kind::Gauge, "Tasks on this worker.", tasks.len()),
+        (
+            "worker_rebalance_completed_rebalances_total",
+            Kind::Counter,
+            "Completed rebalances.",
+            role.rebalances as usize,
+        ),
+        ("worker_rebalance_epoch", Kind::Gauge, "The group's generation.", role.generation as usize),
+        ("worker_rebalance_rebalancing", Kind::Gauge, "1 during a rebalance.", role.is_rebalancing.into()),
+        ("worker_rebalance_leader", Kind::Gauge, "1 on the leader.", role.is_leader.into()),
     ];
     drop(role);
-    for (name, help, value) in worker {
-        samples.add(&format!("kafka_connect_{name}"), help, labels, value as f64);
+    for (name, kind, help, value) in worker {
+        samples.family(&format!("kafka_connect_{name}"), kind, help).sample(labels, &value);
     }
-    for (_, name, help) in COUNTERS {
-        samples.family(&format!("kafka_connect_{name}"), help);
+    for (_, kind, name, help) in COUNTERS {
+        samples.family(&format!("kafka_connect_{name}"), *kind, help);
     }
     for (name, jobs) in
         [("kafka_connect_connector_status", connectors), ("kafka_connect_connector_task_status", tasks)]
     {
         const HELP: &str = "1 for the present state.";
-        samples.family(name, HELP);
+        samples.family(name, Kind::Gauge, HELP);
         for (job, counters) in jobs {
             let task = job.task.map(|task| task.to_string());
             let state =
@@ -121,7 +127,7 @@ pub(crate) fn collect(herder: &Herder, labels: &[(&str, &str)], samples: &mut Sa
             }
             if let Some(state) = &state {
                 labels.push(("status", state));
-                samples.add(name, HELP, &labels, 1.0);
+                samples.gauge(name, HELP, &labels, 1.0);
             }
         }
     }

@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-/// Browser connections. Inside a broker they use the broker's file descriptors.
-pub(crate) const CONNECTIONS_MAX: usize = 256;
-/// For a TLS handshake, for a request's head, for its body and its page, and for a blocked write.
+/// For a request's body and its page.
 pub(crate) const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 /// A record of 1 MiB fits even if every byte is percent-encoded.
 pub(crate) const FORM_BYTES_MAX: usize = 4 << 20;

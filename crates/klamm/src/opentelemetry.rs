@@ -63,7 +63,7 @@ impl Export {
 }
 
 fn run(telemetry: &Telemetry, metrics: Option<Endpoint>, traces: Option<Endpoint>) -> std::io::Result<()> {
-    let client = klamm_net::http::client_builder().build().map_err(std::io::Error::other)?;
+    let client = klamm_http::client_builder().build().map_err(std::io::Error::other)?;
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
         tokio::join!(
             send(&client, metrics, || telemetry.metrics()),

@@ -12,8 +12,6 @@
 //! - An idle connection holds no buffer ([`BufferPool`]).
 
 mod buffer_pool;
-#[cfg(feature = "http")]
-pub mod http;
 mod inbound;
 mod network;
 mod outbound;
@@ -24,7 +22,7 @@ pub mod tls;
 
 pub use buffer_pool::BufferPool;
 pub use inbound::{FrameError, Inbound};
-pub use network::{Accepted, BoxFuture, Listener, Network, SocketBuffers, TcpNetwork};
+pub use network::{Accepted, BoxFuture, Listener, Network, SocketBuffers, TcpNetwork, limit_blocked_writes};
 pub use outbound::{FileSlice, FileSource, Outbound};
 pub use security_settings::{SecuritySettings, SettingError};
 pub use stream::{AsyncStream, Stream};

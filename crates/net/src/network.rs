@@ -108,6 +108,17 @@ impl SocketBuffers {
     }
 }
 
+/// Makes the kernel end a connection whose peer takes none of the sent bytes for `limit`. Only Linux can.
+///
+/// # Errors
+/// Those of the socket.
+#[cfg_attr(not(target_os = "linux"), allow(unused_variables))]
+pub fn limit_blocked_writes(socket: &TcpStream, limit: std::time::Duration) -> io::Result<()> {
+    #[cfg(target_os = "linux")]
+    rustix::net::sockopt::set_tcp_user_timeout(socket, limit.as_millis() as u32)?;
+    Ok(())
+}
+
 /// What Linux calls a machine that nobody has named.
 const UNNAMED: &str = "(none)";
 

@@ -74,7 +74,7 @@ impl Client {
     /// Takes one URL, or several with commas, which are tried in order. A URL may hold `user:password@` and
     /// `/contexts/NAME`.
     pub fn new(urls: &str) -> Result<Self, Error> {
-        Self::with_http(urls, klamm_net::http::client_builder())
+        Self::with_http(urls, klamm_http::client_builder())
     }
 
     fn with_http(urls: &str, http: reqwest::ClientBuilder) -> Result<Self, Error> {

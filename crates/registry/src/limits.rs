@@ -20,8 +20,6 @@ pub(crate) const IMPORTS_MAX: usize = 1000;
 pub(crate) const CACHED_SCHEMAS_MAX: usize = 1000;
 /// Requests that are evaluated at the same time.
 pub(crate) const EVALUATIONS_MAX: usize = 8;
-/// TLS handshakes in progress on one listener.
-pub(crate) const HANDSHAKES_MAX: usize = 1024;
 
 /// Counts the steps and the depth of a recursive walk.
 #[derive(Default)]

@@ -157,7 +157,7 @@ struct Client(reqwest::Client);
 
 impl Client {
     fn new(config: &RemoteConfig) -> Result<Self, OpenError> {
-        let mut builder = klamm_net::http::client_builder().timeout(timeout(config));
+        let mut builder = klamm_http::client_builder().timeout(timeout(config));
         if let Some(path) = &config.ca_file {
             let authorities =
                 reqwest::Certificate::from_pem_bundle(read(path)?.as_bytes()).unwrap_or_default();

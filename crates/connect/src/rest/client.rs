@@ -18,7 +18,7 @@ pub struct RestClient {
 impl RestClient {
     /// Returns a client for `[http[s]://][user:password@]host:port`.
     pub fn new(url: &str) -> Result<Self, Error> {
-        let http = klamm_net::http::client_builder().no_proxy().timeout(REQUEST_TIMEOUT).build();
+        let http = klamm_http::client_builder().no_proxy().timeout(REQUEST_TIMEOUT).build();
         Self::over(http.context("Cannot create an HTTP client")?, url)
     }
 

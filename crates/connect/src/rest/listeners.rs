@@ -3,23 +3,18 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use axum::extract::Request;
-use axum::handler::HandlerWithoutStateExt;
-use axum::response::Response;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use klamm_http::server::Handler;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-use super::https::HttpsListener;
 use super::node::NodeApi;
-use super::{Api, Guard, ResponseHeaders};
+use super::{Api, Guard, ResponseHeaders, https};
 use crate::config::Config;
 use crate::dedicated::NodeState;
 use crate::herder::{Address, Herder};
 use crate::{Background, Context, Error};
-
-type Handler = Arc<dyn Fn(Request) -> BoxFuture<'static, Response> + Send + Sync>;
 
 /// Bound sockets. Connections wait in their backlog until the worker has started.
 pub(crate) struct Listeners {
@@ -134,10 +129,14 @@ impl Listener {
         handler: Handler,
         cancelled: BoxFuture<'static, ()>,
     ) -> Result<Background, Error> {
-        Ok(match self.scheme {
-            "https" => serve_on(HttpsListener::new(self.socket, config, setting)?, handler, cancelled),
-            _ => serve_on(self.socket, handler, cancelled),
-        })
+        let tls = (self.scheme == "https").then(|| https::acceptor(config, setting)).transpose()?;
+        let serving = klamm_http::server::serve(self.socket, tls.as_ref(), handler);
+        Ok(Background::spawn(Box::pin(async move {
+            tokio::select! {
+                never = serving => match never {},
+                () = cancelled => {}
+            }
+        })))
     }
 }
 
@@ -164,16 +163,4 @@ fn parse(url: &str) -> Option<(&'static str, &str, u16)> {
         host,
         port.parse().ok()?,
     ))
-}
-
-fn serve_on(
-    socket: impl axum::serve::Listener<Addr = SocketAddr>,
-    handler: Handler,
-    cancelled: BoxFuture<'static, ()>,
-) -> Background {
-    let service = (move |request: Request| handler(request)).into_make_service();
-    Background::spawn(Box::pin(async move {
-        // It never fails: errors of accepting are retried.
-        let _ = axum::serve(socket, service).with_graceful_shutdown(cancelled).await;
-    }))
 }

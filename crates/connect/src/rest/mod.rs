@@ -40,7 +40,7 @@ use crate::job::Job;
 use crate::limits::{BODY_BYTES_MAX, REQUEST_TIMEOUT};
 
 const JSON: &str = "application/json";
-const METRICS: &str = "text/plain; version=0.0.4; charset=utf-8";
+const METRICS: &str = klamm_http::exposition::CONTENT_TYPE;
 
 type Answer = Result<Response, Refusal>;
 

@@ -4,16 +4,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
 use axum::extract::Request;
 use axum::http::header::AUTHORIZATION;
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
+use axum::response::IntoResponse;
 use klamm_connect_api::config::{Config, ConfigDef, Setting, Settings};
 use klamm_connect_api::{Context, Error, Header, Outbox, Reader, SourceRecord, SourceTaskContext};
+use klamm_http::server::{Handler, serve};
 use subtle::ConstantTimeEq;
 use tokio::net::TcpListener;
-use tokio::sync::{Mutex, Semaphore, oneshot};
+use tokio::sync::{Mutex, Semaphore};
 
 use crate::text_format::TextFormat;
 
@@ -75,15 +76,14 @@ impl Reader for Webhook {
         let listener =
             TcpListener::bind(&self.listen).await.context(format!("could not listen on {}", self.listen))?;
         let (webhook, outbox) = (Arc::new(self), Arc::new(Mutex::new(outbox)));
-        let routes = Router::new().fallback(move |request: Request| async move {
-            tokio::time::timeout(PATIENCE, webhook.receive(request, &outbox)).await.map_err(unavailable)?
+        let handler: Handler = Arc::new(move |request| {
+            let (webhook, outbox) = (webhook.clone(), outbox.clone());
+            Box::pin(async move {
+                let received = tokio::time::timeout(PATIENCE, webhook.receive(request, &outbox)).await;
+                received.unwrap_or_else(|late| Err(unavailable(late))).into_response()
+            })
         });
-        // Dropping the sender closes the kept-alive connections, which would otherwise stay with a stopped
-        // task.
-        let (_running, stopped) = oneshot::channel::<()>();
-        Ok(axum::serve(listener, routes)
-            .with_graceful_shutdown(async { stopped.await.unwrap_or(()) })
-            .await?)
+        match serve(listener, None, handler).await {}
     }
 }
 

@@ -1,6 +1,7 @@
 //! The HTTP sink and source against a scripted server.
 
-use axum::http::{StatusCode, Uri};
+use axum::http::StatusCode;
+use axum::response::IntoResponse;
 use tokio::sync::mpsc;
 
 use super::*;
@@ -13,12 +14,16 @@ async fn server(answers: &'static [(u16, &str)]) -> (String, mpsc::UnboundedRece
     let setting = format!("connection.url=http://{}", listener.local_addr().unwrap());
     let (sender, requests) = mpsc::unbounded_channel();
     let answers = std::sync::Arc::new(std::sync::Mutex::new(answers.iter().copied()));
-    let routes = axum::Router::new().fallback(move |uri: Uri, body: String| async move {
-        let _ = sender.send(format!("{uri} {body}"));
-        let (status, body) = answers.lock().unwrap().next().unwrap_or((503, "closed"));
-        (StatusCode::from_u16(status).unwrap(), body)
+    let handler: klamm_http::server::Handler = std::sync::Arc::new(move |request| {
+        let (sender, answers, (head, body)) = (sender.clone(), answers.clone(), request.into_parts());
+        Box::pin(async move {
+            let body = axum::body::to_bytes(body, usize::MAX).await.unwrap();
+            let _ = sender.send(format!("{} {}", head.uri, str::from_utf8(&body).unwrap()));
+            let (status, body) = answers.lock().unwrap().next().unwrap_or((503, "closed"));
+            (StatusCode::from_u16(status).unwrap(), body).into_response()
+        })
     });
-    tokio::spawn(axum::serve(listener, routes).into_future());
+    tokio::spawn(klamm_http::server::serve(listener, None, handler));
     (setting, requests)
 }
 

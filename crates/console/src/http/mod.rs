@@ -12,21 +12,17 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use axum::body::Body;
-use hyper::server::conn::http1;
-use hyper_util::rt::{TokioIo, TokioTimer};
-use klamm_net::AsyncStream;
-use tokio::net::{TcpListener, TcpStream};
+use klamm_net::BoxFuture;
+use klamm_net::tls::TlsAcceptor;
+use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
-use tokio::task::JoinSet;
-use tokio_rustls::TlsAcceptor;
 
 pub(crate) use self::address::{Fields, path};
 use self::sessions::Sessions;
 use crate::Config;
 use crate::cluster::View;
 use crate::connect::Connect;
-use crate::limits::{CONNECTIONS_MAX, SEARCHES_MAX, STEP_TIMEOUT, TAILS_MAX};
+use crate::limits::{SEARCHES_MAX, TAILS_MAX};
 
 /// A console whose port is open.
 pub struct Server {
@@ -78,7 +74,7 @@ pub(crate) struct Visit {
 impl Server {
     /// Checks the settings and opens the port. The cluster need not run yet.
     pub fn bind(config: Config) -> Result<Self, ServerError> {
-        let tls = config.tls.as_ref().map(klamm_net::tls::TlsAcceptor::new).transpose()?;
+        let tls = config.tls.as_ref().map(TlsAcceptor::new).transpose()?;
         let connect = |url| Connect::new(url).ok_or(ServerError::ConnectUrl);
         let failed = |error| ServerError::Listen(config.listener.clone(), error);
         let socket = std::net::TcpListener::bind(&config.listener).map_err(failed)?;
@@ -97,7 +93,7 @@ impl Server {
         } else if tls.is_none() && !address.ip().is_loopback() {
             tracing::warn!("the console on {address} receives passwords unencrypted; serve it over HTTPS");
         }
-        Ok(Self { socket, address, tls: tls.map(|tls| tls.config().into()), console: Arc::new(console) })
+        Ok(Self { socket, address, tls, console: Arc::new(console) })
     }
 
     /// Returns the address for a browser.
@@ -105,48 +101,18 @@ impl Server {
         format!("{}://{}", if self.tls.is_some() { "https" } else { "http" }, self.address)
     }
 
-    /// Serves on the current runtime. Dropping the future closes the port and all connections.
-    pub async fn serve(self) -> io::Result<Infallible> {
-        let mut socket = TcpListener::from_std(self.socket)?;
-        let mut connections = JoinSet::new();
-        loop {
-            let has_room = connections.len() < CONNECTIONS_MAX;
-            tokio::select! {
-                // Unlike tokio's own, this `accept` pauses and tries again after an error.
-                (stream, _) = axum::serve::Listener::accept(&mut socket), if has_room => {
-                    connections.spawn(serve_connection(stream, self.tls.clone(), self.console.clone()));
-                }
-                Some(ended) = connections.join_next() => {
-                    if let Ok(Err(error)) = ended {
-                        tracing::debug!("a connection to the console ended: {error}");
-                    }
-                }
-            }
-        }
+    /// Serves on the current runtime. Dropping the future closes the port, and each connection once its
+    /// request is answered.
+    // The future is erased, so that callers do not compile the pages again.
+    #[inline(never)]
+    pub fn serve(self) -> BoxFuture<'static, io::Result<Infallible>> {
+        Box::pin(async move {
+            let (socket, console) = (TcpListener::from_std(self.socket)?, self.console);
+            let handler: klamm_http::server::Handler =
+                Arc::new(move |request| Box::pin(answer::answer(console.clone(), request)));
+            Ok(klamm_http::server::serve(socket, self.tls.as_ref(), handler).await)
+        })
     }
-}
-
-/// `axum::serve` sets no timer, so it would keep silent connections for ever.
-async fn serve_connection(
-    stream: TcpStream,
-    tls: Option<TlsAcceptor>,
-    console: Arc<Console>,
-) -> io::Result<()> {
-    stream.set_nodelay(true)?;
-    // A browser that stops reading would otherwise keep its connection and its live tail for ever.
-    #[cfg(target_os = "linux")]
-    rustix::net::sockopt::set_tcp_user_timeout(&stream, STEP_TIMEOUT.as_millis() as u32)?;
-    let stream: Box<dyn AsyncStream> = match tls {
-        Some(tls) => Box::new(tokio::time::timeout(STEP_TIMEOUT, tls.accept(stream)).await??),
-        None => Box::new(stream),
-    };
-    let service = hyper::service::service_fn(move |request: hyper::Request<hyper::body::Incoming>| {
-        let console = console.clone();
-        async move { Ok::<_, Infallible>(answer::answer(console, request.map(Body::new)).await) }
-    });
-    let mut http = http1::Builder::new();
-    http.timer(TokioTimer::new()).header_read_timeout(STEP_TIMEOUT);
-    http.serve_connection(TokioIo::new(stream), service).await.map_err(io::Error::other)
 }
 
 impl Visit {

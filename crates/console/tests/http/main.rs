@@ -72,7 +72,7 @@ impl Visitor {
         let server = Server::bind(config).unwrap();
         let url = server.url();
         tokio::spawn(server.serve());
-        let http = klamm_net::http::client_builder().no_proxy().redirect(reqwest::redirect::Policy::none());
+        let http = klamm_http::client_builder().no_proxy().redirect(reqwest::redirect::Policy::none());
         Self { http: http.timeout(Duration::from_secs(90)).build().unwrap(), url, cookie: String::new() }
     }
 

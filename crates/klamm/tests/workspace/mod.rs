@@ -34,7 +34,7 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ),
     ("streams", &["client", "http"]),
     ("operations", &["client"]),
-    ("connect-api", &["client"]),
+    ("connect-api", &["client", "http"]),
     ("connect", &["connect-api", "client", "net", "http"]),
     ("connectors", &["connect-api", "client", "net", "http"]),
     ("registry", &["client", "net", "http"]),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use klamm_net::peer::LoginError;
 use klamm_net::tls::TlsConnector;
-use klamm_net::{SecuritySettings, SettingError, http};
+use klamm_net::{SecuritySettings, SettingError};
 use reqwest::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use reqwest::redirect::Policy;
 use reqwest::{Client, StatusCode, Url};
@@ -34,9 +34,9 @@ impl Server {
                 let options = crate::login_module(settings)?.options.into_iter().collect();
                 let tls =
                     TlsConnector::new(&options).map_err(|error| SettingError::new(crate::JAAS, error))?;
-                http::client_builder_with(&tls)
+                klamm_http::client_builder_with(&tls)
             }
-            _ => http::client_builder(),
+            _ => klamm_http::client_builder(),
         };
         let timeout = |name| settings.number(name, TIMEOUT_MS).map(|ms| Duration::from_millis(ms.into()));
         let (connect, read) =

@@ -2,7 +2,7 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use klamm_net::tls::TlsConnector;
-use klamm_net::{SecuritySettings, http};
+use klamm_net::SecuritySettings;
 use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderValue};
 
 use super::Client;
@@ -35,7 +35,7 @@ impl Client {
         }
         let tls = tls.as_ref().map(TlsConnector::new).transpose();
         let tls = tls.map_err(|error| invalid(&format!("schema.registry.{}", error.name), error.reason))?;
-        let http = tls.as_ref().map_or_else(http::client_builder, http::client_builder_with);
+        let http = tls.as_ref().map_or_else(klamm_http::client_builder, klamm_http::client_builder_with);
         Self::with_http(urls, http.default_headers(headers))
             .map_err(|error| invalid("schema.registry.url", error))
     }

@@ -1,16 +1,12 @@
 //! Serves HTTP: turns each request into a [`Request`] for the node, and its [`Response`] back.
 
-use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::handler::HandlerWithoutStateExt;
 use axum::http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, WWW_AUTHENTICATE, X_CONTENT_TYPE_OPTIONS};
 use axum::http::{HeaderValue, StatusCode};
-use axum::serve::Listener;
 
-use super::ServerError;
 use super::login::Login;
 use super::node::Node;
 use crate::api::Refusal;
@@ -19,23 +15,20 @@ use crate::{Request, Response};
 
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The handler of all listeners. Open connections outlive the server, so they hold the node weakly.
+/// The handler of all listeners. Requests that are under way outlive the server, so they hold the node weakly.
 pub(super) struct Api {
     pub(super) node: Weak<Node>,
     pub(super) login: Option<Login>,
 }
 
-pub(super) async fn serve(listener: impl Listener<Addr = SocketAddr>, api: Arc<Api>) -> ServerError {
-    let handler = move |request| async move {
-        let mut response = encode(answer(&api, request).await.unwrap_or_else(Response::from));
-        if let Some(login) = api.login.as_ref().filter(|_| response.status() == StatusCode::UNAUTHORIZED) {
+impl Api {
+    pub(super) async fn serve(self: Arc<Self>, request: axum::extract::Request) -> axum::response::Response {
+        let mut response = encode(answer(&self, request).await.unwrap_or_else(Response::from));
+        if let Some(login) = self.login.as_ref().filter(|_| response.status() == StatusCode::UNAUTHORIZED) {
             response.headers_mut().insert(WWW_AUTHENTICATE, login.challenge.clone());
         }
         response
-    };
-    // It retries after errors of `accept`, and never returns.
-    let _ = axum::serve(listener, handler.into_make_service()).await;
-    ServerError::Stopped
+    }
 }
 
 async fn answer(api: &Api, request: axum::extract::Request) -> Result<Response, Refusal> {

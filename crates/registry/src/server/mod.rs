@@ -130,9 +130,9 @@ impl Server {
 
 fn forwarding_client(config: &Config) -> Result<reqwest::ClientBuilder, SettingError> {
     if config.listeners.iter().all(|(scheme, _)| *scheme == "http") {
-        return Ok(klamm_net::http::client_builder());
+        return Ok(klamm_http::client_builder());
     }
-    Ok(klamm_net::http::client_builder_with(&TlsConnector::new(&config.tls)?))
+    Ok(klamm_http::client_builder_with(&TlsConnector::new(&config.tls)?))
 }
 
 async fn first_error(tasks: &mut JoinSet<ServerError>) -> ServerError {

@@ -2,8 +2,9 @@
 
 use std::sync::{Arc, Mutex};
 
-use axum::handler::HandlerWithoutStateExt;
-use axum::http::{Method, StatusCode, Uri};
+use axum::http::StatusCode;
+use axum::response::IntoResponse;
+use klamm_http::server::{Handler, serve};
 use klamm_registry::{Client, Config, Registry, Request, Response, UnknownRecord};
 use serde_json::Value;
 
@@ -41,11 +42,16 @@ impl Node {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let client = Client::new(&format!("http://{}", listener.local_addr().unwrap())).unwrap();
         let node = Arc::new(Mutex::new(self));
-        let handler = move |method: Method, uri: Uri, body: String| async move {
-            let response = node.lock().unwrap().handle(&request(method.as_str(), &uri.to_string(), body));
-            (StatusCode::from_u16(response.status).unwrap(), response.body)
-        };
-        tokio::spawn(axum::serve(listener, handler.into_make_service()).into_future());
+        let handler: Handler = Arc::new(move |asked| {
+            let (node, (head, body)) = (node.clone(), asked.into_parts());
+            Box::pin(async move {
+                let body = String::from_utf8(axum::body::to_bytes(body, usize::MAX).await.unwrap().into());
+                let asked = request(head.method.as_str(), &head.uri.to_string(), body.unwrap());
+                let response = node.lock().unwrap().handle(&asked);
+                (StatusCode::from_u16(response.status).unwrap(), response.body).into_response()
+            })
+        });
+        tokio::spawn(serve(listener, None, handler));
         client
     }
 }

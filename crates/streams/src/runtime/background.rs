@@ -3,17 +3,15 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use axum::http::StatusCode;
-use axum::routing::get;
-use axum::{Router, extract};
+use axum::extract::Request;
+use axum::http::{Method, StatusCode};
+use axum::response::{IntoResponse, Response};
+use klamm_http::server::Handler;
 use tokio::net::TcpListener;
 use tokio::runtime::Builder;
 
 use super::application::Application;
-use super::metrics::exposition;
 use super::{State, StreamsError};
-
-type Shared = extract::State<Arc<Application>>;
 
 /// Starts the thread, which ends with the instance. Returns the address of the metrics.
 pub(super) fn start(application: &Arc<Application>) -> Result<Option<SocketAddr>, StreamsError> {
@@ -37,18 +35,25 @@ fn listen(address: &(String, u16)) -> std::io::Result<(std::net::TcpListener, So
 }
 
 async fn serve(listener: std::net::TcpListener, application: Arc<Application>) -> std::io::Result<()> {
-    let routes = Router::new()
-        .route("/metrics", get(|application: Shared| async move { exposition(&application.metrics()) }))
-        .route(
-            "/health",
-            get(|application: Shared| probe(application, &[State::Rebalancing, State::Running])),
-        )
-        .route("/ready", get(|application: Shared| probe(application, &[State::Running])));
-    axum::serve(TcpListener::from_std(listener)?, routes.with_state(application)).await
+    let handler: Handler =
+        Arc::new(move |request| Box::pin(std::future::ready(answer(&application, &request))));
+    match klamm_http::server::serve(TcpListener::from_std(listener)?, None, handler).await {}
 }
 
-async fn probe(application: Shared, good: &[State]) -> (StatusCode, String) {
+fn answer(application: &Application, request: &Request) -> Response {
+    match request.uri().path() {
+        "/metrics" | "/health" | "/ready" if !matches!(*request.method(), Method::GET | Method::HEAD) => {
+            (StatusCode::METHOD_NOT_ALLOWED, [("allow", "GET,HEAD")]).into_response()
+        }
+        "/metrics" => application.exposition().into_response(),
+        "/health" => probe(application, &[State::Rebalancing, State::Running]),
+        "/ready" => probe(application, &[State::Running]),
+        _ => StatusCode::NOT_FOUND.into_response(),
+    }
+}
+
+fn probe(application: &Application, good: &[State]) -> Response {
     let state = *application.state.borrow();
     let status = if good.contains(&state) { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
-    (status, format!("{state:?}\n"))
+    (status, format!("{state:?}\n")).into_response()
 }

@@ -1,8 +1,9 @@
 //! Metrics under Kafka's names. Each thread counts by itself and publishes a report every second.
 
-use std::fmt::Write;
 use std::rc::Rc;
 use std::time::Duration;
+
+use klamm_http::exposition::{Kind, Page};
 
 use super::active::Active;
 use super::application::Application;
@@ -74,12 +75,12 @@ pub(super) struct Totals {
 pub(super) struct Report {
     pub is_running: bool,
     pub tasks: Vec<TaskMetadata>,
-    pub metrics: Vec<Metric>,
+    pub metrics: Vec<(Kind, Metric)>,
 }
 
 /// Adds metrics that share tags.
 struct Scope<'s> {
-    metrics: &'s mut Vec<Metric>,
+    metrics: &'s mut Vec<(Kind, Metric)>,
     tags: Vec<(&'static str, String)>,
 }
 
@@ -89,8 +90,12 @@ impl Scope<'_> {
         Scope { metrics: self.metrics, tags }
     }
 
-    fn add(&mut self, group: &'static str, name: &'static str, value: f64) {
-        self.metrics.push(Metric { group, name, tags: self.tags.clone(), value });
+    fn counter(&mut self, group: &'static str, name: &'static str, value: f64) {
+        self.metrics.push((Kind::Counter, Metric { group, name, tags: self.tags.clone(), value }));
+    }
+
+    fn gauge(&mut self, group: &'static str, name: &'static str, value: f64) {
+        self.metrics.push((Kind::Gauge, Metric { group, name, tags: self.tags.clone(), value }));
     }
 }
 
@@ -107,7 +112,7 @@ impl StreamThread {
                 (state, lag) = (TaskState::Running, Some(0));
                 self.measure_task(&mut task, active);
             }
-            lag.into_iter().for_each(|lag| task.add(TASK, "restore-remaining-records-total", lag as f64));
+            lag.into_iter().for_each(|lag| task.gauge(TASK, "restore-remaining-records-total", lag as f64));
             report.tasks.push(TaskMetadata { id, thread: self.name.clone(), state, lag });
         }
         report
@@ -115,44 +120,44 @@ impl StreamThread {
 
     fn measure_thread(&self, thread: &mut Scope<'_>) {
         let totals = &self.totals;
-        thread.add(THREAD, "thread-start-time", totals.started_at_ms as f64);
-        thread.add(THREAD, "process-total", totals.processed as f64);
-        thread.add(THREAD, "punctuate-total", totals.punctuated as f64);
-        thread.add(THREAD, "commit-total", totals.commits as f64);
-        thread.add(THREAD, "task-created-total", totals.tasks_created as f64);
-        thread.add(THREAD, "task-closed-total", totals.tasks_closed as f64);
-        thread.add(OWN, "process-seconds-total", totals.processing.as_secs_f64());
-        thread.add(OWN, "commit-seconds-total", totals.committing.as_secs_f64());
-        thread.add(OWN, "rollbacks-total", totals.rollbacks as f64);
-        thread.add(OWN, "restored-records-total", self.restorer.restored as f64);
+        thread.gauge(THREAD, "thread-start-time", totals.started_at_ms as f64);
+        thread.counter(THREAD, "process-total", totals.processed as f64);
+        thread.counter(THREAD, "punctuate-total", totals.punctuated as f64);
+        thread.counter(THREAD, "commit-total", totals.commits as f64);
+        thread.counter(THREAD, "task-created-total", totals.tasks_created as f64);
+        thread.counter(THREAD, "task-closed-total", totals.tasks_closed as f64);
+        thread.counter(OWN, "process-seconds-total", totals.processing.as_secs_f64());
+        thread.counter(OWN, "commit-seconds-total", totals.committing.as_secs_f64());
+        thread.counter(OWN, "rollbacks-total", totals.rollbacks as f64);
+        thread.counter(OWN, "restored-records-total", self.restorer.restored as f64);
         for (topic, (records, bytes)) in &self.sender.produced {
             let mut topic = thread.with("topic", topic);
-            topic.add(TOPIC, "records-produced-total", *records as f64);
-            topic.add(TOPIC, "bytes-produced-total", *bytes as f64);
+            topic.counter(TOPIC, "records-produced-total", *records as f64);
+            topic.counter(TOPIC, "bytes-produced-total", *bytes as f64);
         }
     }
 
     fn measure_task(&self, task: &mut Scope<'_>, active: &Active) {
         let graph = &active.task.graph;
-        task.add(TASK, "process-total", active.processed as f64);
-        task.add(TASK, "dropped-records-total", active.task.dropped_records() as f64);
-        task.add(TASK, "active-buffer-count", active.task.buffered() as f64);
-        task.add(TASK, "cache-size-bytes-total", active.cached_bytes() as f64);
-        task.add(OWN, "lateness-seconds-total", active.task.lateness_ms / 1000.0);
-        task.add(OWN, "e2e-latency-seconds-total", active.task.age_ms / 1000.0);
-        task.add(OWN, "stream-time-ms", graph.stream_time.get() as f64);
+        task.counter(TASK, "process-total", active.processed as f64);
+        task.counter(TASK, "dropped-records-total", active.task.dropped_records() as f64);
+        task.gauge(TASK, "active-buffer-count", active.task.buffered() as f64);
+        task.gauge(TASK, "cache-size-bytes-total", active.cached_bytes() as f64);
+        task.counter(OWN, "lateness-seconds-total", active.task.lateness_ms / 1000.0);
+        task.counter(OWN, "e2e-latency-seconds-total", active.task.age_ms / 1000.0);
+        task.gauge(OWN, "stream-time-ms", graph.stream_time.get() as f64);
         for node in graph.nodes.iter().filter(|node| node.processed.get() > 0) {
             let mut scope = task.with("processor-node-id", &node.name);
-            scope.add(NODE, "process-total", node.processed.get() as f64);
+            scope.counter(NODE, "process-total", node.processed.get() as f64);
         }
         for input in &active.inputs {
             let mut topic = task.with("topic", &input.partition.topic);
-            topic.add(TOPIC, "records-consumed-total", input.consumed_records as f64);
-            topic.add(TOPIC, "bytes-consumed-total", input.consumed_bytes as f64);
+            topic.counter(TOPIC, "records-consumed-total", input.consumed_records as f64);
+            topic.counter(TOPIC, "bytes-consumed-total", input.consumed_bytes as f64);
             if let Some((end, position)) =
                 self.consumer.high_watermark(&input.partition).zip(input.position(&active.task))
             {
-                topic.add(OWN, "records-lag", (end - position).max(0) as f64);
+                topic.gauge(OWN, "records-lag", (end - position).max(0) as f64);
             }
         }
         graph
@@ -164,51 +169,46 @@ impl StreamThread {
 
 fn measure_store(scope: &mut Scope<'_>, store: &Rc<StoreSlot>) {
     if let Contents::Changes(buffer) = &*store.contents.borrow() {
-        scope.add(OWN, "suppression-buffer-count", buffer.len() as f64);
-        return scope.add(OWN, "suppression-buffer-size", buffer.weight as f64);
+        scope.gauge(OWN, "suppression-buffer-count", buffer.len() as f64);
+        return scope.gauge(OWN, "suppression-buffer-size", buffer.weight as f64);
     }
-    scope.add(OWN, "store-gets-total", store.gets.get() as f64);
-    scope.add(OWN, "store-puts-total", store.puts.get() as f64);
-    scope.add(STATE, "estimate-num-keys", store.approximate_len() as f64);
-    scope.add(STATE, "uncommitted-bytes", store.unsaved_bytes() as f64);
+    scope.counter(OWN, "store-gets-total", store.gets.get() as f64);
+    scope.counter(OWN, "store-puts-total", store.puts.get() as f64);
+    scope.gauge(STATE, "estimate-num-keys", store.approximate_len() as f64);
+    scope.gauge(STATE, "uncommitted-bytes", store.unsaved_bytes() as f64);
 }
 
 impl Application {
     /// Returns all metrics, sorted by group and name.
     pub(super) fn metrics(&self) -> Vec<Metric> {
+        self.typed_metrics().into_iter().map(|(_, metric)| metric).collect()
+    }
+
+    /// Returns all metrics in Prometheus' text format, named as its JMX exporter names Kafka's.
+    pub(super) fn exposition(&self) -> String {
+        let (mut page, mut family) = (Page::default(), None);
+        for (kind, Metric { group, name, tags, value }) in self.typed_metrics() {
+            if family.replace((group, name)) != Some((group, name)) {
+                let prefix = if group == OWN { "" } else { "kafka-streams-" };
+                page.family(&format!("{prefix}{group}-{name}").replace('-', "_"), kind, "");
+            }
+            let names = Vec::from_iter(tags.iter().map(|(tag, _)| tag.replace('-', "_")));
+            let labels = names.iter().zip(&tags).map(|(name, (_, text))| (name.as_str(), text.as_str()));
+            page.sample(&Vec::from_iter(labels), &value);
+        }
+        page.into_string()
+    }
+
+    fn typed_metrics(&self) -> Vec<(Kind, Metric)> {
         let (mut metrics, state) = (Vec::new(), *self.state.borrow());
         self.read(|board| {
             let mut client = Scope { metrics: &mut metrics, tags: vec![("client-id", self.client_id())] };
-            client.add("stream-metrics", "client-state", f64::from(state as u8));
-            client.add("stream-metrics", "alive-stream-threads", board.threads.len() as f64);
-            client.add("stream-metrics", "failed-stream-threads", board.failed_threads as f64);
+            client.gauge("stream-metrics", "client-state", f64::from(state as u8));
+            client.gauge("stream-metrics", "alive-stream-threads", board.threads.len() as f64);
+            client.gauge("stream-metrics", "failed-stream-threads", board.failed_threads as f64);
             metrics.extend(board.threads.values().flat_map(|thread| thread.report.metrics.iter().cloned()));
         });
-        metrics.sort_by_key(|metric| (metric.group, metric.name));
+        metrics.sort_by_key(|(_, metric)| (metric.group, metric.name));
         metrics
     }
-}
-
-/// Writes sorted metrics in Prometheus' text format, named as its JMX exporter names Kafka's.
-pub(super) fn exposition(metrics: &[Metric]) -> String {
-    let mut page = String::new();
-    for family in metrics.chunk_by(|left, right| (left.group, left.name) == (right.group, right.name)) {
-        let Metric { group, name, .. } = family[0];
-        // Two of Kafka's totals are sums at one moment.
-        let is_counter =
-            name.ends_with("-total") && !name.starts_with("cache-") && !name.contains("-remaining-");
-        let prefix = if group == OWN { "" } else { "kafka-streams-" };
-        let name = format!("{prefix}{group}-{name}").replace('-', "_");
-        let _ = writeln!(page, "# TYPE {name} {}", if is_counter { "counter" } else { "gauge" });
-        for metric in family {
-            let labels: Vec<_> = metric.tags.iter().map(|(tag, value)| label(tag, value)).collect();
-            let _ = writeln!(page, "{name}{{{}}} {}", labels.join(","), metric.value);
-        }
-    }
-    page
-}
-
-fn label(tag: &str, value: &str) -> String {
-    let value = value.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
-    format!("{}=\"{value}\"", tag.replace('-', "_"))
 }

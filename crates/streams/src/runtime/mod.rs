@@ -172,7 +172,7 @@ impl Streams {
 
     /// Returns the metrics in Prometheus' text format, for an HTTP server of the application's own.
     pub fn prometheus_metrics(&self) -> String {
-        metrics::exposition(&self.metrics())
+        self.application.exposition()
     }
 
     /// Returns the address at which `klamm.metrics.listener` is served.

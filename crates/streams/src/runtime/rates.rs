@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use klamm_http::exposition::Kind;
 use tokio::time::Instant;
 
 use super::metrics::{Metric, NODE, OWN, STATE, TASK, THREAD};
@@ -44,9 +45,9 @@ impl Rates {
     }
 
     /// Adds the derived metrics to the totals.
-    pub(super) fn derive(&mut self, metrics: &mut Vec<Metric>, now: Instant) {
+    pub(super) fn derive(&mut self, metrics: &mut Vec<(Kind, Metric)>, now: Instant) {
         let values: Values =
-            metrics.iter().map(|it| (((it.group, it.name), it.tags.clone()), it.value)).collect();
+            metrics.iter().map(|(_, it)| (((it.group, it.name), it.tags.clone()), it.value)).collect();
         let (since, before) = &self.0[0];
         for (total, tags) in values.keys() {
             let growth = |name: Name| {
@@ -55,8 +56,9 @@ impl Rates {
                 // The totals of a task start again with the task.
                 value - before.get(&key).filter(|earlier| **earlier <= value).unwrap_or(&0.0)
             };
-            let mut add =
-                |(group, name), value| metrics.push(Metric { group, name, tags: tags.clone(), value });
+            let mut add = |(group, name), value| {
+                metrics.push((Kind::Gauge, Metric { group, name, tags: tags.clone(), value }))
+            };
             for (rate, _) in RATES.iter().filter(|(_, source)| source == total) {
                 add(*rate, growth(*total) / (now - *since).as_secs_f64().max(1.0));
             }
@@ -79,10 +81,12 @@ mod tests {
         let start = Instant::now();
         let mut rates = Rates::new(start);
         for (samples, rate) in [(1, 20.0), (2, 10.0), (3, 0.0)] {
-            let mut metrics =
-                vec![Metric { group: THREAD, name: "commit-total", tags: Vec::new(), value: 600.0 }];
+            let mut metrics = vec![(
+                Kind::Counter,
+                Metric { group: THREAD, name: "commit-total", tags: Vec::new(), value: 600.0 },
+            )];
             rates.derive(&mut metrics, start + samples * METRICS_SAMPLE);
-            assert_eq!((metrics[1].name, metrics[1].value), ("commit-rate", rate));
+            assert_eq!((metrics[1].1.name, metrics[1].1.value), ("commit-rate", rate));
         }
     }
 }

@@ -1,0 +1,5 @@
+//! The tests of the HTTP crate.
+
+mod exposition;
+mod places;
+mod server;

@@ -1,0 +1,46 @@
+//! The cap on connections, on a virtual clock.
+
+use std::time::Duration;
+
+use klamm_http::limits::{CONNECTIONS_MAX, EVICTION_AGE, IDLE_TIMEOUT};
+use klamm_http::places::{Place, Places};
+use tokio::time::timeout;
+
+async fn full() -> (Places, Vec<Place>) {
+    let (mut places, mut taken) = (Places::default(), Vec::new());
+    for _ in 0..CONNECTIONS_MAX {
+        taken.push(places.take().await);
+    }
+    (places, taken)
+}
+
+async fn evicted(taken: &[Place]) -> Vec<usize> {
+    let mut found = Vec::new();
+    for (index, place) in taken.iter().enumerate() {
+        found.extend(timeout(Duration::ZERO, place.evicted()).await.ok().map(|()| index));
+    }
+    found
+}
+
+#[tokio::test(start_paused = true)]
+async fn busy_connections_keep_their_places() {
+    let (mut places, mut taken) = full().await;
+    taken.iter().for_each(|place| place.set_busy(true));
+    assert!(timeout(IDLE_TIMEOUT, places.take()).await.is_err());
+    assert_eq!(evicted(&taken).await, [0; 0]);
+    taken.pop();
+    assert!(timeout(IDLE_TIMEOUT, places.take()).await.is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_longest_idle_connection_makes_way_unless_it_is_young() {
+    let (mut places, taken) = full().await;
+    assert!(timeout(EVICTION_AGE / 2, places.take()).await.is_err());
+    assert_eq!(evicted(&taken).await, [0; 0]);
+
+    taken[0].set_busy(true);
+    taken[1].set_busy(false);
+    tokio::time::advance(EVICTION_AGE).await;
+    assert!(timeout(Duration::ZERO, places.take()).await.is_err());
+    assert_eq!(evicted(&taken).await, [2]);
+}
