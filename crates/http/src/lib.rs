@@ -7,10 +7,12 @@
 //! Invariants:
 //! - A port has a bounded number of connections, and silent ones make way for new ones ([`places`]).
 //! - Every wait for a peer has a time limit ([`limits`]).
+//! - Pages of other web sites cannot use a port ([`guard`]).
 
 #[cfg(feature = "client")]
 mod client;
 pub mod exposition;
+pub mod guard;
 pub mod limits;
 pub mod places;
 #[cfg(feature = "server")]

@@ -112,6 +112,8 @@ impl InBroker {
         };
         let mut config = Config::default();
         config.set("listeners", address).context(|| NAME.to_owned())?;
+        let hosts = layers.text("klamm.console.hosts").unwrap_or_default();
+        config.set("klamm.allowed.hosts", hosts).map_err(failure)?;
         // The first broker of a new cluster must not create the topic with a single replica.
         let replicas = broker.offsets_topic_replication_factor.to_string();
         config.set("kafkastore.topic.replication.factor", &replicas).map_err(failure)?;

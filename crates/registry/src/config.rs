@@ -25,6 +25,8 @@ pub struct Config {
     pub(crate) tls: SecuritySettings,
     pub(crate) login: LoginConfig,
     pub(crate) host_name: Option<String>,
+    pub(crate) allowed_hosts: Vec<String>,
+    pub(crate) allowed_origins: Vec<String>,
     pub(crate) topic: String,
     pub(crate) replication_factor: Option<i16>,
     pub(crate) group_id: String,
@@ -77,6 +79,8 @@ impl Default for Config {
             tls: SecuritySettings::default(),
             login: LoginConfig { roles: vec!["*".to_owned()], ..LoginConfig::default() },
             host_name: None,
+            allowed_hosts: Vec::new(),
+            allowed_origins: Vec::new(),
             topic: "_schemas".to_owned(),
             replication_factor: None,
             group_id: "schema-registry".to_owned(),
@@ -100,6 +104,8 @@ impl Config {
         match name {
             "listeners" => self.listeners = listeners(value).map_err(invalid)?,
             "host.name" => self.host_name = Some(value.to_owned()),
+            "klamm.allowed.hosts" => self.allowed_hosts = items(value).map(str::to_owned).collect(),
+            "klamm.allowed.origins" => self.allowed_origins = items(value).map(str::to_owned).collect(),
             "kafkastore.topic" => self.topic = value.to_owned(),
             "kafkastore.topic.replication.factor" => {
                 self.replication_factor = Some(parsed(value, "a number").map_err(invalid)?)

@@ -18,13 +18,14 @@ mod response_headers;
 mod routes;
 mod worker;
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
-use axum::body::{Body, Bytes, to_bytes};
+use axum::body::{Body, Bytes};
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
 use futures_util::future::BoxFuture;
+use klamm_http::server::Bodies;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
@@ -41,6 +42,9 @@ use crate::limits::{BODY_BYTES_MAX, REQUEST_TIMEOUT};
 
 const JSON: &str = "application/json";
 const METRICS: &str = klamm_http::exposition::CONTENT_TYPE;
+
+/// The workers of a process share its memory.
+static BODIES: LazyLock<Bodies> = LazyLock::new(Bodies::default);
 
 type Answer = Result<Response, Refusal>;
 
@@ -107,11 +111,16 @@ async fn finish(answering: BoxFuture<'static, Response>) -> Response {
 impl Request {
     /// Answers a request that has passed the guard.
     async fn answer(herder: Arc<Herder>, head: Parts, path: Vec<String>, body: Body) -> Response {
-        let Ok(body) = to_bytes(body, BODY_BYTES_MAX).await else {
-            return error(
-                413,
-                &format!("The request's body is incomplete or larger than {BODY_BYTES_MAX} bytes"),
-            );
+        // The turn ends here, because a request may be forwarded to a worker of the same process.
+        let body = match BODIES.read(body, BODY_BYTES_MAX).await {
+            Ok((body, _turn)) => body.into(),
+            Err(StatusCode::REQUEST_TIMEOUT) => return error(408, "The request's body came too slowly"),
+            Err(_) => {
+                return error(
+                    413,
+                    &format!("The request's body is incomplete or larger than {BODY_BYTES_MAX} bytes"),
+                );
+            }
         };
         let request = Self { herder, head, path, body };
         let answer = match routes::dispatch(&request).await {

@@ -11,6 +11,7 @@ use axum::http::{Method, StatusCode};
 use axum::response::IntoResponse;
 use klamm_connect_api::config::{Config, ConfigDef, Setting, Settings};
 use klamm_connect_api::{Context, Error, Header, Outbox, Reader, SourceRecord, SourceTaskContext};
+use klamm_http::guard::Guard;
 use klamm_http::server::{Handler, serve};
 use subtle::ConstantTimeEq;
 use tokio::net::TcpListener;
@@ -33,6 +34,7 @@ pub(crate) struct Webhook {
     headers: Vec<String>,
     body_bytes_max: usize,
     in_flight: Semaphore,
+    guard: Guard,
 }
 
 impl Reader for Webhook {
@@ -65,6 +67,8 @@ impl Reader for Webhook {
             headers: config.get("headers")?,
             body_bytes_max: config.get("max.body.bytes")?,
             in_flight: Semaphore::new(IN_FLIGHT_MAX),
+            // Nothing can be read here, so the host name does not matter.
+            guard: Guard::new(&["*".to_owned()], &[]),
         })
     }
 
@@ -111,7 +115,10 @@ impl Webhook {
         if head.method != Method::POST && head.method != Method::PUT {
             return Err((StatusCode::METHOD_NOT_ALLOWED, "use POST or PUT\n".to_owned()));
         }
-        let Some(token) = &self.token else { return Ok(()) };
+        let Some(token) = &self.token else {
+            let refuse = |foreign| (StatusCode::FORBIDDEN, format!("{foreign}; set a token, and send it\n"));
+            return self.guard.check_head(head).map_err(refuse);
+        };
         let is_token = |given: &[u8]| bool::from(given.ct_eq(token.as_bytes()));
         let bearer =
             head.headers.get(AUTHORIZATION).and_then(|value| value.as_bytes().strip_prefix(b"Bearer "));

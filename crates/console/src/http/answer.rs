@@ -8,6 +8,7 @@ use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Redirect, Response};
+use klamm_http::server::Turn;
 use maud::html;
 use tokio::time::{Instant, timeout};
 
@@ -31,14 +32,14 @@ pub(super) async fn answer(console: Arc<Console>, request: Request) -> Response 
 }
 
 async fn dispatch(console: Arc<Console>, request: &Parts, body: Body) -> Result<Response> {
-    guard::check(request, &console.config)?;
+    guard::check(request, &console.guard)?;
     if let Some(asset) = assets::find(request.uri.path()) {
         return Ok(asset);
     }
     let is_post = request.method == Method::POST;
     match request.uri.path() {
         "/login" if is_post => {
-            let fields = read_fields(request, body, LOGIN_FORM_BYTES_MAX).await?;
+            let (fields, _turn) = read_fields(&console, request, body, LOGIN_FORM_BYTES_MAX).await?;
             return Ok(login::log_in(&console, request, &fields).await);
         }
         "/logout" if is_post => return Ok(login::log_out(&console, request)),
@@ -49,8 +50,13 @@ async fn dispatch(console: Arc<Console>, request: &Parts, body: Body) -> Result<
     let Some(user) = console.sessions.user(token, Instant::now()).await? else {
         return Ok(login::form(&console, &Fields::default(), &request.uri.to_string(), None));
     };
-    let fields = read_fields(request, body, FORM_BYTES_MAX).await?;
-    let visit = Visit { console, cluster: user.view(), path: address::segments(request.uri.path()), fields };
+    let (fields, _turn) = read_fields(&console, request, body, FORM_BYTES_MAX).await?;
+    let visit = Visit {
+        console: console.clone(),
+        cluster: user.view(),
+        path: address::segments(request.uri.path()),
+        fields,
+    };
     if is_post {
         Ok(change(&visit, user.name.as_deref()).await)
     } else if guard::header(request, "accept") == "text/event-stream" {
@@ -63,10 +69,18 @@ async fn dispatch(console: Arc<Console>, request: &Parts, body: Body) -> Result<
     }
 }
 
-async fn read_fields(request: &Parts, body: Body, bytes_max: usize) -> Result<Fields> {
-    let too_large = |_| Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "The form is too large for the console.");
-    let form = axum::body::to_bytes(body, bytes_max).await.map_err(too_large)?;
-    Ok(Fields::parse(request.uri.query().unwrap_or_default(), &form))
+async fn read_fields<'c>(
+    console: &'c Console,
+    request: &Parts,
+    body: Body,
+    bytes_max: usize,
+) -> Result<(Fields, Turn<'c>)> {
+    let refused = |status| match status {
+        StatusCode::PAYLOAD_TOO_LARGE => Problem::new(status, "The form is too large for the console."),
+        _ => Problem::new(status, "The form did not arrive whole. Send it again."),
+    };
+    let (form, turn) = console.bodies.read(body, bytes_max).await.map_err(refused)?;
+    Ok((Fields::parse(request.uri.query().unwrap_or_default(), &form), turn))
 }
 
 /// A form posts to the address of its page. After a refusal that page comes back with the visitor's input.

@@ -1,10 +1,8 @@
 //! Keeps other web sites from using the console through a visitor's browser.
 
-use std::net::IpAddr;
-
 use axum::http::request::Parts;
-use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
+use klamm_http::guard::Guard;
 
 use crate::Config;
 use crate::problem::{Problem, Result};
@@ -23,9 +21,17 @@ const HEADERS: [(&str, &str); 6] = [
     ("cache-control", "no-store"),
 ];
 
-pub(super) fn check(request: &Parts, config: &Config) -> Result<()> {
+/// The console trusts the pages of its own host names, so it has no `*` that stands for all names.
+pub(super) fn new(config: &Config) -> Guard {
+    let hosts = config.hosts.iter().chain([&config.listener]).filter(|host| !host.starts_with('*'));
+    Guard::new(&Vec::from_iter(hosts.cloned()), &[])
+}
+
+/// Only browsers use the console, so every request needs a known host name, and a change needs proof of its
+/// origin.
+pub(super) fn check(request: &Parts, guard: &Guard) -> Result<()> {
     let host = header(request, "host");
-    if !is_own_host(host, config) {
+    if !guard.allows_host(host) {
         let remedy = "Add it with klamm console --host, or to klamm.console.hosts.";
         let text = format!("The console does not answer to the name “{host}”. {remedy}");
         return Err(Problem::new(StatusCode::MISDIRECTED_REQUEST, text));
@@ -46,15 +52,6 @@ pub(super) fn add_headers(headers: &mut HeaderMap) {
 
 pub(super) fn header<'r>(request: &'r Parts, name: &str) -> &'r str {
     request.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
-}
-
-/// A site can point its own name at the console's address (DNS rebinding), so unknown names are refused.
-fn is_own_host(host: &str, config: &Config) -> bool {
-    let name_of = |text: &str| Some(text.parse::<Authority>().ok()?.host().to_ascii_lowercase());
-    let Some(name) = name_of(host) else { return false };
-    name == "localhost"
-        || name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
-        || config.hosts.iter().chain([&config.listener]).any(|own| name_of(own).as_ref() == Some(&name))
 }
 
 /// Pages cannot forge these headers. Browsers send `Sec-Fetch-Site` only to HTTPS and loopback addresses.

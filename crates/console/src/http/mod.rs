@@ -12,6 +12,8 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use klamm_http::guard::Guard;
+use klamm_http::server::{Bodies, Handler};
 use klamm_net::BoxFuture;
 use klamm_net::tls::TlsAcceptor;
 use tokio::net::TcpListener;
@@ -58,6 +60,8 @@ pub(crate) struct Console {
     pub(crate) searches: Semaphore,
     pub(crate) tails: Arc<Semaphore>,
     sessions: Sessions,
+    guard: Guard,
+    bodies: Bodies,
 }
 
 /// A request that has passed the guards and the login.
@@ -84,6 +88,8 @@ impl Server {
             searches: Semaphore::new(SEARCHES_MAX),
             tails: Arc::new(Semaphore::new(TAILS_MAX)),
             sessions: Sessions::new(&config, address.port())?,
+            guard: guard::new(&config),
+            bodies: Bodies::default(),
             config,
         };
         if console.sessions.mechanisms().is_empty() && !address.ip().is_loopback() {
@@ -108,7 +114,7 @@ impl Server {
     pub fn serve(self) -> BoxFuture<'static, io::Result<Infallible>> {
         Box::pin(async move {
             let (socket, console) = (TcpListener::from_std(self.socket)?, self.console);
-            let handler: klamm_http::server::Handler =
+            let handler: Handler =
                 Arc::new(move |request| Box::pin(answer::answer(console.clone(), request)));
             Ok(klamm_http::server::serve(socket, self.tls.as_ref(), handler).await)
         })

@@ -2,6 +2,7 @@
 //!
 //! Nothing here is generic, so hyper's state machine is compiled once and not in every user.
 
+mod bodies;
 mod connection;
 
 use std::convert::Infallible;
@@ -14,6 +15,7 @@ use klamm_net::tls::TlsAcceptor;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
+pub use self::bodies::{Bodies, Turn};
 use self::connection::Port;
 use crate::limits::ACCEPT_PAUSE;
 use crate::places::Places;

@@ -1,27 +1,35 @@
 //! Serves HTTP: turns each request into a [`Request`] for the node, and its [`Response`] back.
 
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, WWW_AUTHENTICATE, X_CONTENT_TYPE_OPTIONS};
 use axum::http::{HeaderValue, StatusCode};
+use klamm_http::guard::Guard;
+use klamm_http::server::Bodies;
 
 use super::login::Login;
 use super::node::Node;
 use crate::api::Refusal;
 use crate::limits::REQUEST_BYTES_MAX;
-use crate::{Request, Response};
-
-const BODY_TIMEOUT: Duration = Duration::from_secs(30);
+use crate::{Config, Request, Response};
 
 /// The handler of all listeners. Requests that are under way outlive the server, so they hold the node weakly.
 pub(super) struct Api {
-    pub(super) node: Weak<Node>,
-    pub(super) login: Option<Login>,
+    node: Weak<Node>,
+    login: Option<Login>,
+    guard: Guard,
+    bodies: Bodies,
 }
 
 impl Api {
+    pub(super) fn new(config: &Config, node: Weak<Node>, login: Option<Login>) -> Self {
+        let mut hosts = config.allowed_hosts.clone();
+        hosts.extend(config.listeners.iter().map(|(_, address)| address.host.clone()));
+        hosts.extend(config.host_name.clone());
+        Self { node, login, guard: Guard::new(&hosts, &config.allowed_origins), bodies: Bodies::default() }
+    }
+
     pub(super) async fn serve(self: Arc<Self>, request: axum::extract::Request) -> axum::response::Response {
         let mut response = encode(answer(&self, request).await.unwrap_or_else(Response::from));
         if let Some(login) = self.login.as_ref().filter(|_| response.status() == StatusCode::UNAUTHORIZED) {
@@ -33,13 +41,11 @@ impl Api {
 
 async fn answer(api: &Api, request: axum::extract::Request) -> Result<Response, Refusal> {
     let (head, body) = request.into_parts();
+    let advice = "see klamm.allowed.origins and klamm.allowed.hosts, or klamm.console.hosts inside a broker";
+    api.guard.check_head(&head).map_err(|foreign| Refusal::new(403, format!("{foreign}; {advice}")))?;
     let authorization = head.headers.get(AUTHORIZATION);
     api.login.iter().try_for_each(|login| login.check(head.uri.path(), authorization))?;
-    let body = match tokio::time::timeout(BODY_TIMEOUT, axum::body::to_bytes(body, REQUEST_BYTES_MAX)).await {
-        Ok(Ok(body)) => body.into(),
-        Ok(Err(_)) => return Err(Refusal::http(StatusCode::PAYLOAD_TOO_LARGE)),
-        Err(_) => return Err(Refusal::http(StatusCode::REQUEST_TIMEOUT)),
-    };
+    let (body, _turn) = api.bodies.read(body, REQUEST_BYTES_MAX).await.map_err(Refusal::http)?;
     let header = |name| Some(String::from_utf8_lossy(head.headers.get(name)?.as_bytes()).into_owned());
     let target = head.uri.path_and_query().map(ToString::to_string).unwrap_or_default();
     let request = Request {

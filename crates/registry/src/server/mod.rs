@@ -95,7 +95,7 @@ impl Server {
         let (stop, stopped) = oneshot::channel();
         tasks.spawn(election.run(stopped));
         let listeners = sockets.iter().map(|socket| (socket.scheme, socket.address)).collect();
-        let api = Arc::new(Api { node: Arc::downgrade(&node), login });
+        let api = Arc::new(Api::new(&config, Arc::downgrade(&node), login));
         for socket in sockets {
             tasks.spawn(socket.serve(Arc::clone(&api)));
         }

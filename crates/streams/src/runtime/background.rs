@@ -3,9 +3,10 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use axum::extract::Request;
+use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Response};
+use klamm_http::guard::Guard;
 use klamm_http::server::Handler;
 use tokio::net::TcpListener;
 use tokio::runtime::Builder;
@@ -35,14 +36,20 @@ fn listen(address: &(String, u16)) -> std::io::Result<(std::net::TcpListener, So
 }
 
 async fn serve(listener: std::net::TcpListener, application: Arc<Application>) -> std::io::Result<()> {
-    let handler: Handler =
-        Arc::new(move |request| Box::pin(std::future::ready(answer(&application, &request))));
+    let addresses = application.config.metrics_listener.iter().chain(&application.config.application_server);
+    let guard = Guard::new(&Vec::from_iter(addresses.map(|(host, _)| host.clone())), &[]);
+    let handler: Handler = Arc::new(move |request| {
+        Box::pin(std::future::ready(answer(&application, &guard, &request.into_parts().0)))
+    });
     match klamm_http::server::serve(TcpListener::from_std(listener)?, None, handler).await {}
 }
 
-fn answer(application: &Application, request: &Request) -> Response {
-    match request.uri().path() {
-        "/metrics" | "/health" | "/ready" if !matches!(*request.method(), Method::GET | Method::HEAD) => {
+fn answer(application: &Application, guard: &Guard, request: &Parts) -> Response {
+    if let Err(foreign) = guard.check_head(request) {
+        return (StatusCode::FORBIDDEN, format!("{foreign}; use an IP address\n")).into_response();
+    }
+    match request.uri.path() {
+        "/metrics" | "/health" | "/ready" if !matches!(request.method, Method::GET | Method::HEAD) => {
             (StatusCode::METHOD_NOT_ALLOWED, [("allow", "GET,HEAD")]).into_response()
         }
         "/metrics" => application.exposition().into_response(),
