@@ -65,3 +65,30 @@ async fn an_unchanged_response_is_no_record() {
     let (url, _) = server(&[(200, "1"), (200, "1"), (200, "2")]).await;
     assert_eq!(texts(&take(&mut source::<Poller>(&url, &[]).await, 2).await.unwrap()), ["1", "2"]);
 }
+
+#[tokio::test]
+async fn a_webhook_without_a_token_refuses_web_pages() {
+    let address = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let settings = config(crate::http::Webhook::config(), &format!("topic=t & listen={address}"));
+    let context = SourceTaskContext::detached(OffsetReader::fixed([]));
+    let mut task = ReaderTask::<crate::http::Webhook>::start(settings, context).await.unwrap();
+    let client = klamm_http::client_builder().no_proxy().build().unwrap();
+    let post = |header: &str, value: &str, body: &'static str| {
+        client.post(format!("http://{address}")).header(header, value).body(body).send()
+    };
+    let calls = async {
+        let refused = loop {
+            match post("origin", "http://other.example", "1").await {
+                Ok(answer) => break answer,
+                Err(_) => tokio::task::yield_now().await,
+            }
+        };
+        assert_eq!(refused.status(), 403);
+        // It is answered only once its record has been acknowledged.
+        post("host", "hooks.example", "2").await
+    };
+    tokio::select! {
+        answer = calls => panic!("{answer:?}"),
+        records = take(&mut task, 1) => assert_eq!(texts(&records.unwrap()), ["2"]),
+    }
+}

@@ -123,3 +123,19 @@ fn the_late_record_of_a_deposed_leader_is_undone_before_compaction_keeps_it() {
         broker.out(&["consume", "_schemas", "--from-beginning", "-K", "|", "-n", "4", "--timeout", "60s"]);
     assert_eq!(records.lines().nth(3), records.lines().find(|line| line.contains("title")), "{records}");
 }
+
+#[tokio::test]
+async fn other_sites_pages_are_refused_and_programs_use_any_host_name() {
+    let data = tempfile::tempdir().unwrap();
+    let (_broker, url) = with_registry(data.path());
+    let http = klamm_http::client_builder().no_proxy().build().unwrap();
+    let cases = [
+        ("origin", "http://other.example", 403),
+        ("user-agent", "Mozilla/5.0 Gecko/20100101", 403),
+        ("user-agent", "curl/8.14.1", 404),
+    ];
+    for (name, value, status) in cases {
+        let request = http.delete(format!("{url}/subjects/s")).header("host", "other.example");
+        assert_eq!(request.header(name, value).send().await.unwrap().status(), status, "{value}");
+    }
+}

@@ -73,6 +73,10 @@ async fn a_paused_instance_shows_its_lag_and_stays_below_the_bound_until_it_resu
         socket.read_to_string(&mut page).unwrap();
         page.lines().any(|shown| shown == line).then_some(())
     };
+    let (mut browser, mut answer) = (TcpStream::connect(streams.metrics_address().unwrap())?, String::new());
+    browser.write_all(b"GET /metrics HTTP/1.0\r\nHost: other.example\r\nUser-Agent: Gecko\r\n\r\n")?;
+    browser.read_to_string(&mut answer)?;
+    assert!(answer.starts_with("HTTP/1.0 403"), "{answer}");
     let thread = r#"thread_id="a\"b-StreamThread-1""#;
     eventually(async || {
         shows(&format!(r#"klamm_streams_records_lag{{{thread},task_id="0_0",topic="in"}} 3"#))
