@@ -63,6 +63,12 @@ pub(crate) const PREVIEW_BYTES: usize = 200;
 pub(crate) const SHOWN_BYTES_MAX: usize = 128 << 10;
 /// Larger Avro and Protobuf values are shown as bytes.
 pub(crate) const DECODED_BYTES_MAX: usize = 2 << 20;
+/// Memory for a decoded value, and for the schemas of one search.
+pub(crate) const DECODED_MEMORY_MAX: usize = 32 << 20;
+/// A compressed batch that would be larger is not shown. Each search and each live tail holds one.
+pub(crate) const DECOMPRESSED_BYTES_MAX: usize = 16 << 20;
+/// Headers on a record's page.
+pub(crate) const HEADERS_MAX: usize = 10_000;
 /// Binary values can look as if they named a schema. A page gives the registry up after so many unknown ids.
 pub(crate) const UNKNOWN_SCHEMAS_MAX: usize = 32;
 pub(crate) const DIAGRAM_NODES_MAX: usize = 300;

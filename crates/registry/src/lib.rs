@@ -12,6 +12,7 @@
 mod api;
 mod client;
 mod config;
+mod footprint;
 mod formats;
 mod java;
 mod limits;

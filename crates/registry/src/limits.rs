@@ -4,6 +4,12 @@
 pub(crate) const REQUEST_BYTES_MAX: usize = 8 << 20;
 /// An answer of another registry.
 pub(crate) const RESPONSE_BYTES_MAX: usize = 64 << 20;
+/// Memory for a parsed request, and for a parsed schema with all that it refers to.
+pub(crate) const PARSED_BYTES_MAX: usize = 64 << 20;
+/// Memory for a decoded value, unless its deserializer has a bound of its own: so many bytes, and so many
+/// more for each byte of the input. Large values stay readable, and small ones cannot stand for huge ones.
+pub(crate) const DECODED_BYTES_MAX: usize = 256 << 20;
+pub(crate) const DECODED_GROWTH_MAX: usize = 256;
 /// Nesting of Protobuf declarations, of Avro types, and of references.
 pub(crate) const NESTING_MAX: usize = 100;
 /// Recursion while two schemas are compared, or a value is matched with its schema.
@@ -18,6 +24,8 @@ pub(crate) const QUOTED_CHARS_MAX: usize = 10 * 1024;
 pub(crate) const IMPORTS_MAX: usize = 1000;
 /// Schemas that a deserializer keeps.
 pub(crate) const CACHED_SCHEMAS_MAX: usize = 1000;
+/// The memory that a deserializer with a bound assumes for a referenced schema.
+pub(crate) const REFERENCE_BYTES: usize = 1 << 20;
 /// Requests that are evaluated at the same time.
 pub(crate) const EVALUATIONS_MAX: usize = 8;
 

@@ -46,7 +46,9 @@ impl AbortedFilter {
 
 /// A control record's key is an int16 version and an int16 type; type 0 is an abort.
 fn is_abort_marker(batch: &Batch<'_>) -> bool {
-    let Ok(body) = batch.decompress(DecompressLimits::default()) else { return false };
+    // A marker has a few bytes.
+    let limits = DecompressLimits { batch_bytes_max: 1 << 20, ..DecompressLimits::default() };
+    let Ok(body) = batch.decompress(limits) else { return false };
     let first = RecordIter::new(batch.header(), &body).next();
     let key = first.and_then(Result::ok).and_then(|record| record.key);
     key.is_some_and(|key| key.get(2..4) == Some(&[0, 0]))

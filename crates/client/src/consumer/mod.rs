@@ -134,6 +134,8 @@ enum Revocation {
 
 struct State {
     positions: Positions,
+    /// See [`Consumer::limit_decompressed_bytes`].
+    decompressed_bytes_max: Option<usize>,
     /// What the group is to be told: the topics subscribed to.
     topics: Vec<String>,
     /// The pattern that `topics` follows.
@@ -244,6 +246,7 @@ impl Consumer {
         let shared = Arc::new(Shared {
             state: Mutex::new(State {
                 positions,
+                decompressed_bytes_max: None,
                 topics: Vec::new(),
                 pattern: None,
                 has_unsubscribed: false,
@@ -370,23 +373,34 @@ impl Consumer {
         if state.positions.take_has_work() {
             self.shared.wake.notify_one();
         }
+        let bytes_max = state.decompressed_bytes_max;
         drop(state);
-        delivery.map(|delivery| self.deliver(delivery))
+        delivery.map(|delivery| self.deliver(delivery, bytes_max))
     }
 
-    fn deliver(&self, delivery: Delivery) -> Result<Event, ConsumeError> {
+    fn deliver(&self, delivery: Delivery, bytes_max: Option<usize>) -> Result<Event, ConsumeError> {
         match delivery {
             Delivery::End { partition, offset } => Ok(Event::EndOfPartition { partition, offset }),
             Delivery::Failed(error) => Err(error),
             Delivery::Rest(unread) => Ok(Event::Records(unread.into_records())),
             Delivery::Batch { partition, frame, range, from_offset } => {
-                let read = Records::read(partition.clone(), &frame, range, from_offset);
+                let read = Records::read(partition.clone(), &frame, range, from_offset, bytes_max);
                 read.map(Event::Records).map_err(|source| {
                     self.shared.state.lock().positions.halt(&partition, from_offset);
                     ConsumeError::Corrupt { partition, offset: from_offset, source }
                 })
             }
         }
+    }
+
+    /// Limits the memory that one compressed batch may take. Without this call the limit is 1 GiB, and a
+    /// larger batch is [`ConsumeError::Corrupt`].
+    ///
+    /// A batch beyond `bytes_max` is still delivered, so that the application can go on behind it. Its
+    /// iterator gives [`RecordError::BatchTooLarge`](crate::RecordError::BatchTooLarge) in place of the
+    /// records. A stream of single records, and a message set from before Kafka 0.11, report it as `Corrupt`.
+    pub fn limit_decompressed_bytes(&self, bytes_max: usize) {
+        self.shared.state.lock().decompressed_bytes_max = Some(bytes_max);
     }
 
     /// Goes on reading an assigned partition elsewhere.

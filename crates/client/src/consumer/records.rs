@@ -33,6 +33,8 @@ enum Body {
     /// As it stands in the response's frame.
     Received(Arc<Vec<u8>>, Range<usize>),
     Decompressed(Arc<Vec<u8>>),
+    /// It has more bytes than this limit of the application, and was not kept.
+    TooLarge(usize),
 }
 
 /// Why a batch cannot be read.
@@ -57,27 +59,33 @@ pub enum CorruptBatch {
 }
 
 impl Records {
-    /// The batch at `range` of a response's frame.
+    /// The batch at `range` of a response's frame. If it exceeds a given `bytes_max`, the error comes from its
+    /// iterator.
     pub(super) fn read(
         partition: TopicPartition,
         frame: &Arc<Vec<u8>>,
         range: Range<usize>,
         from_offset: i64,
+        bytes_max: Option<usize>,
     ) -> Result<Self, CorruptBatch> {
+        let mut limits = DecompressLimits::default();
+        limits.batch_bytes_max = bytes_max.unwrap_or(limits.batch_bytes_max);
         let batch = match AnyBatch::parse(&frame[range.clone()])? {
             AnyBatch::V2(batch) => batch,
             AnyBatch::Legacy(_) => {
-                let rewritten = Arc::new(rewrite(&AnyBatch::parse(&frame[range])?)?);
+                let rewritten = Arc::new(rewrite(&AnyBatch::parse(&frame[range])?, limits)?);
                 let whole = 0..rewritten.len();
-                return Self::read(partition, &rewritten, whole, from_offset);
+                return Self::read(partition, &rewritten, whole, from_offset, bytes_max);
             }
         };
-        let body = match batch.decompress(DecompressLimits::default())? {
-            Cow::Borrowed(_) => Body::Received(
+        let body = match batch.decompress(limits) {
+            Ok(Cow::Borrowed(_)) => Body::Received(
                 Arc::clone(frame),
                 range.start + BatchHeader::SIZE..range.start + batch.bytes().len(),
             ),
-            Cow::Owned(body) => Body::Decompressed(Arc::new(body)),
+            Ok(Cow::Owned(body)) => Body::Decompressed(Arc::new(body)),
+            Err(RecordError::BatchTooLarge { max }) if bytes_max.is_some() => Body::TooLarge(max),
+            Err(error) => return Err(error.into()),
         };
         Ok(Self { partition, body, header: *batch.header(), from_offset, only: None })
     }
@@ -94,8 +102,10 @@ impl Records {
 
     /// The records, in order.
     pub fn iter(&self) -> Iter<'_> {
-        let records = RecordIter::new(&self.header, self.body());
-        Iter { records, from_offset: self.from_offset, only: self.only.as_deref() }
+        let exceeded = if let Body::TooLarge(max) = self.body { Some(max) } else { None };
+        let count = if exceeded.is_some() { 0 } else { self.header.count };
+        let records = RecordIter::new(&BatchHeader { count, ..self.header }, self.body());
+        Iter { records, exceeded, from_offset: self.from_offset, only: self.only.as_deref() }
     }
 
     /// The offset behind the last record.
@@ -117,13 +127,23 @@ impl Records {
         match &self.body {
             Body::Received(frame, range) => &frame[range.clone()],
             Body::Decompressed(body) => body,
+            Body::TooLarge(_) => &[],
+        }
+    }
+
+    /// Returns the bytes that decompression has taken; fails if it gave up.
+    pub(super) fn decompressed_bytes(&self) -> Result<usize, RecordError> {
+        match &self.body {
+            Body::Received(..) => Ok(0),
+            Body::Decompressed(body) => Ok(body.len()),
+            Body::TooLarge(max) => Err(RecordError::BatchTooLarge { max: *max }),
         }
     }
 }
 
 /// Messages of the formats before v2, which old logs still hold, as a batch of v2.
-fn rewrite(batch: &AnyBatch<'_>) -> Result<Vec<u8>, CorruptBatch> {
-    let mut records = batch.records(DecompressLimits::default())?;
+fn rewrite(batch: &AnyBatch<'_>, limits: DecompressLimits) -> Result<Vec<u8>, CorruptBatch> {
+    let mut records = batch.records(limits)?;
     let mut builder: Option<BatchBuilder> = None;
     while let Some(record) = records.next_record()? {
         let (timestamp, key, value) = (record.timestamp, record.key, record.value);
@@ -156,6 +176,8 @@ impl<'r> IntoIterator for &'r Records {
 #[derive(Debug, Clone)]
 pub struct Iter<'r> {
     records: RecordIter<'r>,
+    /// The limit that the batch exceeds, until that has been reported.
+    exceeded: Option<usize>,
     from_offset: i64,
     only: Option<&'r [(i64, i64)]>,
 }
@@ -175,9 +197,10 @@ impl<'r> Iterator for Iter<'r> {
 
     fn next(&mut self) -> Option<Self::Item> {
         loop {
-            match self.records.next()? {
-                Ok(record) if !self.has(record.offset) => {}
-                item => return Some(item),
+            match self.records.next() {
+                Some(Ok(record)) if !self.has(record.offset) => {}
+                None => return self.exceeded.take().map(|max| Err(RecordError::BatchTooLarge { max })),
+                item => return item,
             }
         }
     }
@@ -193,7 +216,7 @@ mod tests {
         let frame = Arc::new([b"header".to_vec(), bytes].concat());
         let range = 6..frame.len();
         let records =
-            Records::read(TopicPartition::new("t", 0), &frame, range, from_offset).expect("readable");
+            Records::read(TopicPartition::new("t", 0), &frame, range, from_offset, None).expect("readable");
         let records = records.iter().map(|record| record.expect("a record"));
         records.map(|r| (r.offset, r.timestamp, r.value.unwrap_or_default().to_vec())).collect()
     }
@@ -221,8 +244,23 @@ mod tests {
     }
 
     #[test]
+    fn a_batch_beyond_the_limit_has_an_error_in_place_of_its_records() {
+        for codec in [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd] {
+            let mut builder = BatchBuilder::new(10).codec(codec);
+            builder.append(&NewRecord { value: Some(&[0; 2000]), ..NewRecord::default() });
+            let frame = Arc::new(builder.build());
+            let read = |max| Records::read(TopicPartition::new("t", 0), &frame, 0..frame.len(), 0, Some(max));
+            let (fits, exceeds) = (read(3000).expect("readable"), read(1000).expect("readable"));
+            assert!(matches!(Vec::from_iter(&fits)[..], [Ok(_)]), "{codec}");
+            let error = RecordError::BatchTooLarge { max: 1000 };
+            assert_eq!((Vec::from_iter(&exceeds), exceeds.next_offset()), (vec![Err(error.clone())], 11));
+            assert_eq!(Unread::new(exceeds).err(), Some(error));
+        }
+    }
+
+    #[test]
     fn what_is_no_batch_is_an_error() {
         let frame = Arc::new(vec![0; 100]);
-        assert!(Records::read(TopicPartition::new("t", 0), &frame, 0..100, 0).is_err());
+        assert!(Records::read(TopicPartition::new("t", 0), &frame, 0..100, 0, None).is_err());
     }
 }

@@ -111,7 +111,8 @@ impl Shared {
         if state.revocation != Revocation::None {
             return None;
         }
-        let received = next_record(&mut state.positions);
+        let bytes_max = state.decompressed_bytes_max;
+        let received = next_record(&mut state.positions, bytes_max);
         if state.positions.take_has_work() {
             self.wake.notify_one();
         }
@@ -120,7 +121,7 @@ impl Shared {
 }
 
 /// Opens batches under the caller's lock, so that no commit sees the position behind a whole batch.
-fn next_record(positions: &mut Positions) -> Option<Received> {
+fn next_record(positions: &mut Positions, bytes_max: Option<usize>) -> Option<Received> {
     loop {
         if let Some(record) = positions.next_record() {
             return Some(Ok(record));
@@ -130,7 +131,7 @@ fn next_record(positions: &mut Positions) -> Option<Received> {
             Delivery::Failed(error) => return Some(Err(error)),
             Delivery::Rest(unread) => positions.put_back(unread),
             Delivery::Batch { partition, frame, range, from_offset } => {
-                let records = Records::read(partition.clone(), &frame, range, from_offset);
+                let records = Records::read(partition.clone(), &frame, range, from_offset, bytes_max);
                 match records.and_then(|records| Ok(Unread::new(records)?)) {
                     Ok(unread) => positions.put_back(unread),
                     Err(source) => {

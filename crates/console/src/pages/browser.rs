@@ -64,6 +64,7 @@ pub(super) async fn results(visit: &Visit, topic: &Topic) -> Result<Markup> {
 
 pub(crate) fn tail_rows(topic: &str, news: &News) -> Markup {
     html! {
+        @if let Some(note) = &news.oversize_note { tr.gap { td colspan=(COLUMNS.len()) { (note) } } }
         @if news.has_gap {
             tr.gap { td colspan=(COLUMNS.len()) { "Records were skipped here to keep up with the topic." } }
         }

@@ -93,7 +93,8 @@ fn part(visit: &Visit, title: &str, bytes: Option<&[u8]>, content: &Content<'_>)
 }
 
 fn headers(visit: &Visit, record: &Record<'_>) -> Markup {
-    let headers: Vec<_> = record.headers.collect();
+    let headers: Vec<_> = record.headers.take(crate::limits::HEADERS_MAX).collect();
+    let title = if record.headers.count() > headers.len() { "The first headers" } else { "Headers" };
     let table = Paged::new(visit, &headers).table([Long("Name"), Long("Value")], html! {}, |header| {
         // Dead-letter topics carry whole stack traces in headers.
         let value = match Content::plain(header.value) {
@@ -102,5 +103,5 @@ fn headers(visit: &Visit, record: &Record<'_>) -> Markup {
         };
         cells![Content::plain(Some(header.key)).preview(), value]
     });
-    html! { @if !headers.is_empty() { (section("Headers", table)) } }
+    html! { @if !headers.is_empty() { (section(title, table)) } }
 }

@@ -5,7 +5,9 @@ use std::collections::HashMap;
 use klamm_registry::{Client, Deserializer, Error, Payload};
 use maud::{Markup, html};
 
-use crate::limits::{CALL_TIMEOUT, DECODED_BYTES_MAX, PREVIEW_BYTES, UNKNOWN_SCHEMAS_MAX};
+use crate::limits::{
+    CALL_TIMEOUT, DECODED_BYTES_MAX, DECODED_MEMORY_MAX, PREVIEW_BYTES, UNKNOWN_SCHEMAS_MAX,
+};
 use crate::view::text::{cut, hex};
 
 pub(crate) enum Content<'r> {
@@ -81,10 +83,8 @@ impl<'r> Content<'r> {
 impl Decoder {
     pub(crate) fn new(registry: Option<Client>) -> Self {
         let absent = "the console knows no schema registry (--registry, klamm.console.registry.url)";
-        Self {
-            registry: registry.map(Deserializer::new).ok_or(absent.to_owned()),
-            unknown_schemas: HashMap::new(),
-        }
+        let bounded = |client| Deserializer::new(client).with_decoded_bytes_max(DECODED_MEMORY_MAX);
+        Self { registry: registry.map(bounded).ok_or(absent.to_owned()), unknown_schemas: HashMap::new() }
     }
 
     pub(crate) async fn decode<'r>(&mut self, payload: Option<Payload<'r>>) -> Content<'r> {

@@ -6,7 +6,8 @@ mod search;
 mod tail;
 
 use klamm_client::{
-    AutoOffsetReset, Consumer, ConsumerConfig, Event, IsolationLevel, Records, StartAt, TopicPartition,
+    AutoOffsetReset, Consumer, ConsumerConfig, Event, IsolationLevel, RecordError, Records, StartAt,
+    TopicPartition,
 };
 
 pub(crate) use self::content::{Content, Decoder};
@@ -14,7 +15,7 @@ pub(crate) use self::query::{Row, partitions};
 pub(crate) use self::search::{Found, search};
 pub(crate) use self::tail::{News, Tail};
 use crate::http::Visit;
-use crate::limits::FETCH_BYTES_MAX;
+use crate::limits::{DECOMPRESSED_BYTES_MAX, FETCH_BYTES_MAX};
 use crate::problem::{Problem, Result};
 
 /// The fetch wait of a consumer that reads only existing records. A seek waits for the fetch in flight.
@@ -37,12 +38,15 @@ pub(crate) async fn read_at(visit: &Visit, topic: &str, partition: &str, offset:
     let mut consumer = consumer(visit, IsolationLevel::ReadUncommitted, SHORT_WAIT_MS)?;
     consumer.assign([(TopicPartition::new(topic, index), StartAt::Offset(offset))])?;
     let Event::Records(records) = consumer.next().await? else { return Err(missing()) };
+    if let Some(note) = oversize_note(&records) {
+        return Err(Problem::invalid(note));
+    }
     let first = records.iter().next().transpose()?.map(|record| record.offset);
     if first == Some(offset) { Ok(records) } else { Err(missing()) }
 }
 
 fn consumer(visit: &Visit, isolation_level: IsolationLevel, fetch_max_wait_ms: i32) -> Result<Consumer> {
-    Ok(Consumer::new(ConsumerConfig {
+    let consumer = Consumer::new(ConsumerConfig {
         client: visit.cluster.client.clone(),
         isolation_level,
         fetch_max_wait_ms,
@@ -53,5 +57,19 @@ fn consumer(visit: &Visit, isolation_level: IsolationLevel, fetch_max_wait_ms: i
         enable_auto_commit: false,
         enable_partition_eof: true,
         ..ConsumerConfig::default()
-    })?)
+    })?;
+    consumer.limit_decompressed_bytes(DECOMPRESSED_BYTES_MAX);
+    Ok(consumer)
+}
+
+/// Returns a note for the visitor if this batch is too large for the console.
+fn oversize_note(records: &Records) -> Option<String> {
+    let Some(Err(RecordError::BatchTooLarge { max })) = records.iter().next() else { return None };
+    let (first, last) = (records.header().base_offset, records.next_offset() - 1);
+    Some(format!(
+        "The offsets {first} to {last} of partition {} are not shown: their batch has more than {} MiB once \
+         it is decompressed. Read them with klamm consume.",
+        records.partition().partition,
+        max >> 20
+    ))
 }

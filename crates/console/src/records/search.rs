@@ -10,7 +10,7 @@ use std::ops::Range;
 use klamm_client::{Consumer, Event, OffsetSpec, Records, StartAt, Topic, TopicPartition};
 
 use super::query::{Query, Row, read_cursor, write_cursor};
-use super::{SHORT_WAIT_MS, consumer};
+use super::{SHORT_WAIT_MS, consumer, oversize_note};
 use crate::cluster::require_offsets;
 use crate::http::Visit;
 use crate::limits::{PAGE_ROWS, SEARCH_TIME};
@@ -159,6 +159,15 @@ impl Search {
 
     /// Collects a batch's matches. Returns the bytes that it looked at.
     async fn scan(&mut self, records: &Records, window: &mut Window) -> Result<usize> {
+        if let Some(note) = oversize_note(records) {
+            let notes = &mut self.query.warnings;
+            if !notes.contains(&note) && notes.len() < PAGE_ROWS {
+                notes.push(note);
+            }
+            // Decompression never waits, so the search's time limit needs a chance to act.
+            tokio::task::yield_now().await;
+            return Ok(0);
+        }
         let mut bytes = 0;
         for record in records {
             let record = record?;

@@ -6,8 +6,8 @@ use klamm_client::{Consumer, Event, OffsetSpec, StartAt};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::consumer;
 use super::query::{Query, Row, read_cursor, write_cursor};
+use super::{consumer, oversize_note};
 use crate::cluster::{Offsets, require_offsets};
 use crate::http::Visit;
 use crate::limits::{PAGE_ROWS, TAIL_BYTES_MAX, TAIL_INTERVAL, TAILS_MAX};
@@ -26,6 +26,8 @@ pub(crate) struct News {
     pub(crate) rows: VecDeque<Row>,
     /// Whether records after these were skipped.
     pub(crate) has_gap: bool,
+    /// Names a batch after these that is too large to show.
+    pub(crate) oversize_note: Option<String>,
 }
 
 impl Tail {
@@ -52,6 +54,11 @@ impl Tail {
         while !news.has_gap && Instant::now() < deadline {
             let Ok(event) = timeout_at(deadline, self.consumer.next()).await else { break };
             let Event::Records(records) = event? else { continue };
+            if let Some(note) = oversize_note(&records) {
+                news.oversize_note = Some(note);
+                self.positions.insert(records.partition().clone(), records.next_offset());
+                break;
+            }
             for record in &records {
                 let Some(row) = self.query.row(records.partition().partition, &record?).await else {
                     continue;

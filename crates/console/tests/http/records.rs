@@ -123,3 +123,20 @@ async fn registered_schemas_encode_and_decode() {
     visitor.get("/topics/t?key=a&q=4711").await.has("{&quot;amount&quot;:4711}");
     site.visitor.get("/topics/t").await.has("knows no schema registry").has("00 00 00 00 02");
 }
+
+#[tokio::test]
+async fn a_batch_that_is_huge_once_decompressed_is_named_and_passed_over() {
+    let site = Site::new().await;
+    let settings = [
+        ("bootstrap.servers", site.broker.bootstrap_servers()),
+        ("compression.type", "zstd"),
+        ("max.request.size", "30000000"),
+    ];
+    let producer = Producer::new(ProducerConfig::from_properties(settings).unwrap()).unwrap();
+    for value in ["Value-1;".to_owned(), "0".repeat(17 << 20), "Value-2;".to_owned()] {
+        producer.send(ProducerRecord::new("t").partition(0).value(&value)).await.unwrap().await.unwrap();
+    }
+    let note = "The offsets 1 to 1 of partition 0 are not shown";
+    site.visitor.get("/topics/t").await.is(200).has(note).has("Value-1;").has("Value-2;");
+    site.visitor.watch("/topics/t?cursor=0-0", "Value-2;").await.has(note);
+}

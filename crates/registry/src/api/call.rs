@@ -7,6 +7,8 @@ use serde_json::{Map, Value};
 use super::error::{Refusal, Result};
 use super::routes::Path;
 use super::{Registry, Request, media};
+use crate::footprint::check_json;
+use crate::limits::PARSED_BYTES_MAX;
 use crate::store::subject::{self, GLOBAL};
 use crate::store::{LATEST, Store};
 
@@ -89,6 +91,8 @@ impl<'a> Call<'a> {
         if matches!(body.trim_ascii(), b"" | b"null") {
             return Err(Refusal::new(422, format!("{operation}.request must not be null (was null)")));
         }
+        check_json(body, PARSED_BYTES_MAX)
+            .map_err(|why| Refusal::new(413, format!("The body is refused; {why}")))?;
         let object = serde_json::from_slice::<Map<_, _>>(body).map(Value::from);
         object.map_err(|error| Refusal::new(400, format!("The body must be a JSON object in UTF-8: {error}")))
     }

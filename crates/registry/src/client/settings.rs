@@ -1,8 +1,8 @@
 //! A client from the settings of Confluent's serializers.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use klamm_net::tls::TlsConnector;
 use klamm_net::SecuritySettings;
+use klamm_net::tls::TlsConnector;
 use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderValue};
 
 use super::Client;

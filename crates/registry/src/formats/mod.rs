@@ -11,7 +11,8 @@ pub(crate) mod protobuf;
 use self::avro::Avro;
 use self::json::JsonSchema;
 use self::protobuf::Protobuf;
-use crate::limits::{Budget, FAULTS_MAX};
+use crate::footprint::{self, Allowance};
+use crate::limits::{Budget, FAULTS_MAX, PARSED_BYTES_MAX};
 use crate::schema::{Schema, SchemaType};
 
 /// The text of a referenced schema, under the name that the referring one uses. In a list, a schema follows
@@ -43,6 +44,11 @@ pub(crate) const OTHER_TYPE: &str = "Incompatible because of different schema ty
 
 impl Parsed {
     pub(crate) fn new(schema: &Schema, imports: &[Import]) -> Result<Self, String> {
+        let mut allowance = Allowance::new(PARSED_BYTES_MAX);
+        for text in imports.iter().map(|import| &import.text).chain([&schema.text]) {
+            allowance.spend(footprint::of_schema(text));
+            allowance.check()?;
+        }
         Ok(match &schema.schema_type {
             SchemaType::Other(_) => return Err("the type must be AVRO, JSON or PROTOBUF".to_owned()),
             SchemaType::Avro => Self::Avro(Avro::parse(&schema.text, imports)?),

@@ -4,13 +4,15 @@ use std::collections::HashMap;
 
 use klamm_client::Record;
 use prost_reflect::prost::Message;
-use prost_reflect::{DynamicMessage, FileDescriptor, MessageDescriptor, SerializeOptions};
+use prost_reflect::{FileDescriptor, MessageDescriptor, SerializeOptions};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::{Codec, KEY_HEADER, VALUE_HEADER};
+use crate::footprint;
 use crate::formats::avro::BytesAs;
-use crate::limits::CACHED_SCHEMAS_MAX;
+use crate::formats::protobuf::decode_message;
+use crate::limits::{CACHED_SCHEMAS_MAX, DECODED_BYTES_MAX, DECODED_GROWTH_MAX, REFERENCE_BYTES};
 use crate::wire::take_indexes;
 use crate::{Client, Error, SchemaId};
 
@@ -18,6 +20,9 @@ use crate::{Client, Error, SchemaId};
 pub struct Deserializer {
     client: Client,
     codecs: HashMap<SchemaId, Codec<FileDescriptor>>,
+    /// An estimate of the memory of `codecs`.
+    cached_bytes: usize,
+    bytes_max: Option<usize>,
 }
 
 /// The key or value of a record.
@@ -60,7 +65,15 @@ impl<'a> Payload<'a> {
 impl Deserializer {
     /// Returns a deserializer that knows no schema yet.
     pub fn new(client: Client) -> Self {
-        Self { client, codecs: HashMap::new() }
+        Self { client, codecs: HashMap::new(), cached_bytes: 0, bytes_max: None }
+    }
+
+    /// Refuses values that would take more than about `bytes` of memory once they are decoded, and keeps
+    /// about as many bytes of schemas. Without this call a value may take 256 MiB, and 256 bytes more for
+    /// each of its own.
+    #[must_use]
+    pub fn with_decoded_bytes_max(self, bytes: usize) -> Self {
+        Self { bytes_max: Some(bytes), ..self }
     }
 
     /// Decodes a value with its writer's schema into a serde type. Give fields that older schemas lack
@@ -82,24 +95,36 @@ impl Deserializer {
     ) -> Result<(SchemaId, Value), Error> {
         let id = SchemaId::take(payload.prefix()).ok_or(Error::NoSchemaId)?;
         if !self.codecs.contains_key(&id) {
-            let codec = Codec::load(&self.client, "", &self.client.schema(id).await?).await?;
-            if self.codecs.len() >= CACHED_SCHEMAS_MAX {
+            let schema = self.client.schema(id).await?;
+            let codec = Codec::load(&self.client, "", &schema).await?;
+            let is_heavy = self.bytes_max.is_some_and(|max| self.cached_bytes > max);
+            if is_heavy || self.codecs.len() >= CACHED_SCHEMAS_MAX {
                 self.codecs.clear();
+                self.cached_bytes = 0;
             }
+            self.cached_bytes +=
+                footprint::of_schema(&schema.text) + schema.references.len() * REFERENCE_BYTES;
             self.codecs.insert(id, codec);
         }
+        let proportional = payload.bytes.len().saturating_mul(DECODED_GROWTH_MAX);
+        let bytes_max = self.bytes_max.unwrap_or(proportional.saturating_add(DECODED_BYTES_MAX));
         let value = match &self.codecs[&id] {
-            Codec::Avro(avro) => avro.decode(payload.bytes, bytes_as),
-            Codec::Json(_) => serde_json::from_slice(payload.bytes).map_err(|error| error.to_string()),
-            Codec::Protobuf(file) => decode_protobuf(file, payload),
+            Codec::Avro(avro) => avro.decode(payload.bytes, bytes_as, bytes_max),
+            Codec::Json(_) => footprint::check_json(payload.bytes, bytes_max)
+                .and_then(|()| serde_json::from_slice(payload.bytes).map_err(|error| error.to_string())),
+            Codec::Protobuf(file) => decode_protobuf(file, payload, bytes_max),
         };
         Ok((id, value.map_err(|problem| Error::Value(id, problem))?))
     }
 }
 
-fn decode_protobuf(file: &FileDescriptor, mut payload: Payload<'_>) -> Result<Value, String> {
+fn decode_protobuf(
+    file: &FileDescriptor,
+    mut payload: Payload<'_>,
+    bytes_max: usize,
+) -> Result<Value, String> {
     let of = take_message(file, payload.prefix()).ok_or("its message indexes name no message")?;
-    let message = DynamicMessage::decode(of, payload.bytes).map_err(|error| error.to_string())?;
+    let message = decode_message(of, payload.bytes, bytes_max)?;
     let form = SerializeOptions::new()
         .use_proto_field_name(true)
         .stringify_64_bit_integers(false)

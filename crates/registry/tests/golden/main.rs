@@ -6,6 +6,7 @@
 mod bad_input;
 mod decisions;
 mod frames;
+mod memory;
 mod node;
 mod rest;
 mod values;

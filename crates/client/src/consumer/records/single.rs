@@ -103,6 +103,7 @@ pub(crate) struct Unread {
 impl Unread {
     /// Checks all records of a batch, and finds the wanted ones.
     pub(crate) fn new(batch: Records) -> Result<Self, RecordError> {
+        batch.decompressed_bytes()?;
         let (body, mut spans, mut start) = (batch.body(), Vec::new(), 0);
         for record in RecordIter::new(&batch.header, body) {
             let offset = record?.offset;

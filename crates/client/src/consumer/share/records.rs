@@ -37,18 +37,23 @@ impl ShareRecords {
         let acquired = data.acquired_records.clone();
         let ranges: Arc<[_]> = acquired.iter().map(|range| (range.first_offset, range.last_offset)).collect();
         let (mut batches, mut offsets) = (Vec::new(), Vec::new());
+        // All batches are kept at once, so they share the limit of one.
+        let mut room = klamm_records::DecompressLimits::default().batch_bytes_max;
         for batch in klamm_records::any_batches(bytes) {
             let batch = batch?;
             if matches!(&batch, AnyBatch::V2(batch) if batch.header().attributes.is_control()) {
                 continue;
             }
             let range = range_within(frame, batch.bytes());
-            let records = Records::read(partition.clone(), frame, range, 0)?.only(Arc::clone(&ranges));
+            let records =
+                Records::read(partition.clone(), frame, range, 0, Some(room))?.only(Arc::clone(&ranges));
+            let decompressed = records.decompressed_bytes()?;
             let before = offsets.len();
             for record in &records {
                 offsets.push(record?.offset);
             }
             if offsets.len() > before {
+                room = room.saturating_sub(decompressed);
                 batches.push(records);
             }
         }

@@ -4,6 +4,7 @@
 use serde_json::Value;
 
 use super::{Avro, Id, Kind};
+use crate::footprint::{Allowance, VALUE_BYTES};
 use crate::limits::Budget;
 use crate::wire::take_zigzag;
 
@@ -17,9 +18,11 @@ pub(crate) enum BytesAs {
 }
 
 impl Avro {
-    pub(crate) fn decode(&self, input: &[u8], bytes_as: BytesAs) -> Result<Value, String> {
-        let mut decoder = Decoder { avro: self, rest: input, bytes_as, budget: Budget::default() };
+    pub(crate) fn decode(&self, input: &[u8], bytes_as: BytesAs, bytes_max: usize) -> Result<Value, String> {
+        let allowance = Allowance::new(bytes_max);
+        let mut decoder = Decoder { avro: self, rest: input, bytes_as, budget: Budget::default(), allowance };
         let value = if self.is_bare_bytes() { decoder.bytes(input.len()) } else { decoder.any(self.root) };
+        decoder.allowance.check()?;
         value.filter(|_| decoder.rest.is_empty()).ok_or_else(|| match decoder.budget.is_spent() {
             true => "the value is too large or nested too deeply".to_owned(),
             false => format!("it departs from its schema at byte {}", input.len() - decoder.rest.len()),
@@ -32,11 +35,13 @@ struct Decoder<'a> {
     rest: &'a [u8],
     bytes_as: BytesAs,
     budget: Budget,
+    allowance: Allowance,
 }
 
 impl<'a> Decoder<'a> {
     fn any(&mut self, id: Id) -> Option<Value> {
         self.budget.enter().then_some(())?;
+        self.allowance.spend(VALUE_BYTES)?;
         let value = match &self.avro.types[id].kind {
             Kind::Primitive("boolean") => (self.take(1)? != [0]).into(),
             Kind::Primitive("int" | "long") => take_zigzag(&mut self.rest)?.into(),
@@ -49,15 +54,19 @@ impl<'a> Decoder<'a> {
             Kind::Primitive("bytes") => self.count().and_then(|size| self.bytes(size))?,
             Kind::Primitive(_) | Kind::Undefined => Value::Null,
             Kind::Fixed(size) => self.bytes(*size)?,
-            Kind::Enum { symbols, .. } => symbols.get(self.count()?)?.as_str().into(),
+            Kind::Enum { symbols, .. } => {
+                let symbol = symbols.get(self.count()?)?;
+                self.copied(symbol)?.into()
+            }
             Kind::Union(branches) => self.count().and_then(|index| self.any(*branches.get(index)?))?,
             Kind::Array(of) => self.blocks(|decoder| decoder.any(*of))?.into(),
             Kind::Map(of) => {
                 Value::from_iter(self.blocks(|decoder| Some((decoder.text()?, decoder.any(*of)?)))?)
             }
-            Kind::Record { fields, .. } => {
-                fields.iter().map(|field| Some((&field.name, self.any(field.of)?))).collect::<Option<_>>()?
-            }
+            Kind::Record { fields, .. } => fields
+                .iter()
+                .map(|field| Some((self.copied(&field.name)?, self.any(field.of)?)))
+                .collect::<Option<_>>()?,
         };
         self.budget.leave();
         Some(value)
@@ -90,11 +99,21 @@ impl<'a> Decoder<'a> {
 
     fn text(&mut self) -> Option<&'a str> {
         let size = self.count()?;
-        str::from_utf8(self.take(size)?).ok()
+        let text = str::from_utf8(self.take(size)?).ok()?;
+        self.copied(text)
+    }
+
+    /// Counts a text that goes into the value.
+    fn copied<'t>(&mut self, text: &'t str) -> Option<&'t str> {
+        self.allowance.spend_text(text.as_bytes()).map(|()| text)
     }
 
     fn bytes(&mut self, size: usize) -> Option<Value> {
         let bytes = self.take(size)?;
+        match self.bytes_as {
+            BytesAs::Text => self.allowance.spend_text(bytes)?,
+            BytesAs::Numbers => self.allowance.spend(size.saturating_mul(size_of::<Value>()))?,
+        }
         Some(match self.bytes_as {
             BytesAs::Text => bytes.iter().copied().map(char::from).collect::<String>().into(),
             BytesAs::Numbers => bytes.into(),

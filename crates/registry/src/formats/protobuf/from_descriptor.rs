@@ -23,7 +23,10 @@ const ENUM_OPTIONS: [&str; 7] =
 
 pub(super) fn decode(base64: &str) -> Option<File> {
     let bytes = BASE64_STANDARD.decode(base64.trim()).ok()?;
-    file(&DynamicMessage::decode(well_known::file_descriptor_type(), bytes.as_slice()).ok()?)
+    file(
+        &super::decode_message(well_known::file_descriptor_type(), &bytes, crate::limits::PARSED_BYTES_MAX)
+            .ok()?,
+    )
 }
 
 pub(super) fn file(descriptor: &DynamicMessage) -> Option<File> {

@@ -4,6 +4,7 @@
 //! Values are encoded and decoded by `prost-reflect`, which checks the rest.
 
 mod compatibility;
+mod decode;
 mod from_descriptor;
 mod names;
 mod normalize;
@@ -16,6 +17,7 @@ mod well_known;
 use std::sync::Arc;
 
 pub(crate) use self::compatibility::compare;
+pub(crate) use self::decode::decode_message;
 use crate::formats::Import;
 
 /// The highest field number, written `max` in ranges.
