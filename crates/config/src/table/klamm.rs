@@ -10,7 +10,7 @@ settings! { pub(super) KLAMM:
     password "klamm.console.connect.url" = null, any, read_only, done:
         "URL of a Connect worker whose connectors the web console shows; it may hold `user:password@`.";
     string "klamm.console.hosts" = "", any, read_only, done:
-        "Host names, separated by commas, under which browsers may open the web console, beside `localhost` and IP addresses.";
+        "Host names, separated by commas, under which browsers may open the web console, the registry and the metrics, beside `localhost`, IP addresses and the machine's name.";
     boolean "klamm.console.read.only" = "false", any, read_only, done:
         "Whether the web console refuses every change.";
     password "klamm.console.registry.url" = null, any, read_only, done:
