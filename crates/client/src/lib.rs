@@ -69,6 +69,7 @@ mod backoff;
 mod classic_member;
 mod clock;
 mod cluster;
+mod compacted_log;
 mod config;
 mod connection;
 mod consumer;
@@ -85,6 +86,7 @@ pub use klamm_records::{Compression, Header, Headers, Record, RecordError};
 pub use self::admin::*;
 pub use self::classic_member::{ClassicMember, Generation};
 pub use self::cluster::{Broker, Partition, Topic};
+pub use self::compacted_log::{CompactedLog, CompactedLogError, LogProgress};
 pub use self::config::{
     Acks, AdminConfig, AutoOffsetReset, ClientConfig, ConfigError, ConsumerConfig, GroupProtocol,
     IsolationLevel, ProducerConfig,

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use futures_util::{FutureExt, SinkExt, StreamExt, stream};
 use klamm_client::{
-    Consumer, ConsumerConfig, DeliveryError, Event, NewTopic, OwnedRecord, ProduceError, Producer,
-    ProducerConfig, ProducerRecord, SendError, StartAt, TopicPartition, crc32_partition_for_key,
+    CompactedLog, CompactedLogError, Consumer, ConsumerConfig, DeliveryError, Event, NewTopic, OwnedRecord,
+    ProduceError, Producer, ProducerConfig, ProducerRecord, SendError, StartAt, TopicPartition,
+    crc32_partition_for_key,
 };
 use klamm_embedded::Broker;
 
@@ -174,4 +175,33 @@ async fn keys_can_go_to_the_partitions_of_librdkafka() {
         let delivery = producer.send(ProducerRecord::new("t").key(key)).await.unwrap();
         assert_eq!(delivery.await.unwrap().partition, partition, "{key}");
     }
+}
+
+#[tokio::test]
+async fn a_compacted_log_is_created_checked_and_read_from_where_it_stopped() {
+    let broker = Broker::start();
+    let producer = producer(&broker, &[]);
+    let admin = producer.admin();
+    let mut log = CompactedLog::new(ConsumerConfig::new(broker.bootstrap_servers()).unwrap(), "t").unwrap();
+    let news = async |log: &mut CompactedLog| {
+        let mut offsets = Vec::new();
+        log.read_to_end(&mut |_, records| {
+            offsets.extend(records.iter().map(|record| record.offset));
+            Ok(())
+        })
+        .await
+        .unwrap();
+        offsets
+    };
+    assert_eq!(news(&mut log).await, [0; 0]);
+    assert!(matches!(admin.find_compacted_topic("t").await, Err(CompactedLogError::Missing)));
+    let topic = NewTopic { partitions: Some(2), ..NewTopic::new("t") };
+    for offset in 0..2 {
+        assert_eq!(admin.ensure_compacted_topic(&topic).await.unwrap(), 2);
+        producer.send(ProducerRecord::new("t").key("k")).await.unwrap().await.unwrap();
+        assert_eq!(news(&mut log).await, [offset]);
+    }
+    admin.check_compacted("t").await.unwrap();
+    admin.create_topics(&[NewTopic::new("plain")], false).await.unwrap();
+    assert!(matches!(admin.check_compacted("plain").await, Err(CompactedLogError::NotCompacted(_))));
 }

@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use crate::scripted::fake_broker::{FakeCluster, Incoming, Reply, TOPIC, TOPIC_ID, metadata};
 use crate::scripted::grouping::{COMMITTED_EPOCH, offset_fetch};
 use klamm_client::{
-    ConsumeError, Consumer, ConsumerConfig, ErrorCode, Event, OffsetSpec, StartAt, TopicPartition,
+    CompactedLog, CompactedLogError, ConsumeError, Consumer, ConsumerConfig, ErrorCode, Event, OffsetSpec,
+    StartAt, TopicPartition,
 };
 use klamm_protocol::messages::fetch_response::{
     EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, PartitionData,
@@ -351,6 +353,38 @@ async fn good_batches_come_before_a_damaged_one() {
         assert!(matches!(error, ConsumeError::Corrupt { offset: 4, .. }), "{error}");
         assert_eq!(consumer.position(&partition()), Some(4));
     }
+}
+
+#[tokio::test]
+async fn a_compacted_log_stops_at_a_damaged_batch_and_tells_those_that_wait() {
+    let cluster = FakeCluster::start(1, 1, |request| match request.key {
+        ApiKey::ListOffsets => {
+            let partitions = vec![ListOffsetsPartitionResponse { offset: 0, ..Default::default() }];
+            let topic = ListOffsetsTopicResponse { name: TOPIC.into(), partitions, ..Default::default() };
+            Some(Reply::answer(ListOffsetsResponse { topics: vec![topic], ..Default::default() }))
+        }
+        ApiKey::Fetch => {
+            let mut batches = [0, 2, 4].map(|offset| batch(offset, Compression::None));
+            *batches[1].last_mut().expect("not empty") ^= 1;
+            let records = Some(Records::Bytes(batches.concat().into()));
+            Some(answer(0, PartitionData { records, ..PartitionData::default() }))
+        }
+        _ => None,
+    })
+    .await;
+    let mut log = CompactedLog::new(ConsumerConfig::new(&cluster.bootstrap()).unwrap(), TOPIC).unwrap();
+    let mut applied = Vec::new();
+    let error = log
+        .follow(1, &mut |_, records| {
+            applied.extend(records.iter().map(|record| record.offset));
+            Ok(())
+        })
+        .await;
+    assert!(matches!(error, CompactedLogError::Damaged { offset: 2, .. }), "{error}");
+    assert_eq!(applied, [0, 1]);
+    log.progress().reach(&partition(), 2, Duration::MAX).await.unwrap();
+    let waited = log.progress().reach(&partition(), 3, Duration::MAX).await;
+    assert!(matches!(waited, Err(CompactedLogError::Damaged { .. })), "{waited:?}");
 }
 
 /// Partitions 0 and 1 as they are asked for: with their offsets.

@@ -1,30 +1,26 @@
 //! A compacted topic that is replayed from its start and then followed.
 
-use std::collections::BTreeMap;
-
 use klamm_client::{
-    Admin, ConfigResource, Consumer, Delivery, Event, IsolationLevel, NewTopic, OffsetSpec, Producer,
-    ProducerRecord, Records, StartAt, TopicPartition,
+    Admin, CompactedLog, CompactedLogError, Delivery, IsolationLevel, LogProgress, NewTopic, Producer,
+    ProducerRecord, Record, TopicPartition,
 };
 use serde_json::Value;
-use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use super::Entry;
-use crate::clients::{Clients, OwnedProducer, ensure_topic};
-use crate::limits::{REQUEST_TIMEOUT, RETRY_PAUSE};
+use crate::clients::{Clients, OwnedProducer, broker_error};
+use crate::limits::{REQUEST_TIMEOUT, RETRY_PAUSE_MAX};
 use crate::{Background, Context, Error};
 
 /// Takes the offset, key and value of each committed record.
 pub(super) type Apply = Box<dyn FnMut(i64, &str, Value) + Send>;
 
-type Positions = BTreeMap<TopicPartition, i64>;
-
 pub(super) struct TopicLog {
     topic: String,
+    partitions: usize,
     admin: Admin,
     producer: OwnedProducer,
-    positions: watch::Receiver<Positions>,
+    progress: LogProgress,
     _reader: Background,
 }
 
@@ -34,43 +30,30 @@ impl TopicLog {
         let topic = new.name.clone();
         let admin = clients.admin(&topic)?;
         let creates = clients.worker.config.get("internal.topics.automatic.creation.enable")?;
-        if creates {
-            ensure_topic(&admin, new).await?;
-        }
-        let count = partition_count(&admin, &topic, creates).await?;
-        check_compacted(&admin, &topic).await?;
+        let partitions = prepare(&admin, &new, creates).await.map_err(|error| unusable(&topic, error))?;
         let mut config = clients.consumer_config(&topic)?;
-        config.group_id = None;
         config.isolation_level = IsolationLevel::ReadCommitted;
-        config.enable_partition_eof = true;
-        let consumer = Consumer::new(config).context("Failed to construct kafka consumer")?;
-        let starts: Positions = (0..count).map(|index| (TopicPartition::new(&topic, index), 0)).collect();
-        consumer.assign(starts.keys().map(|it| (it.clone(), StartAt::Earliest))).context(&topic)?;
-        let (progress, positions) = watch::channel(starts);
+        let log = CompactedLog::new(config, &topic).context("Failed to construct kafka consumer")?;
+        let progress = log.progress();
         let producer = clients.producer(&topic, None).await?;
-        let reader = Background::spawn(Box::pin(follow(consumer, apply, progress)));
-        Ok(Self { topic, admin, producer, positions, _reader: reader })
+        let reader = Background::spawn(Box::pin(follow(log, partitions, apply)));
+        Ok(Self { topic, partitions, admin, producer, progress, _reader: reader })
     }
 
     pub(super) fn partition_count(&self) -> usize {
-        self.positions.borrow().len()
+        self.partitions
     }
 
     /// Waits until all records written before this call are applied, which includes the end of open
     /// transactions.
     pub(super) async fn read_to_end(&self) -> Result<(), Error> {
         let failed = format!("Failed to read topic '{}' to its end", self.topic);
-        let specs = self.positions.borrow().keys().map(|it| (it.clone(), OffsetSpec::Latest)).collect();
-        let ends =
-            self.admin.list_offsets(&specs, IsolationLevel::ReadUncommitted).await.retriable(&failed)?;
-        let mut positions = self.positions.clone();
-        for (partition, end) in ends {
-            let end = end.retriable(&failed)?.offset;
-            while positions.borrow_and_update().get(&partition).copied() < end {
-                timeout(REQUEST_TIMEOUT, positions.changed()).await.retriable(&failed)?.context(&failed)?;
+        match self.progress.catch_up(&self.admin, &self.topic, self.partitions, REQUEST_TIMEOUT).await {
+            passing @ Err(CompactedLogError::Admin(_) | CompactedLogError::TimedOut(_)) => {
+                passing.retriable(&failed)
             }
+            result => result.context(&failed),
         }
-        Ok(())
     }
 
     /// Hands a record to `producer`, or to the log's own one.
@@ -107,65 +90,54 @@ impl TopicLog {
     }
 }
 
-/// A topic that was just created takes a moment to reach all brokers.
-async fn partition_count(admin: &Admin, topic: &str, is_created: bool) -> Result<i32, Error> {
-    let failed = format!("Topic '{topic}' cannot be read");
-    for _ in 0..if is_created { 100 } else { 1 } {
-        match admin.describe_topics([topic.to_owned()]).await.context(&failed)?.pop() {
-            Some((_, Ok(found))) => return Ok(found.partitions.len() as i32),
-            Some((_, Err(refusal))) if !refusal.code.is_retriable() => return Err(refusal).context(failed),
-            _ => sleep(RETRY_PAUSE).await,
+/// Returns the number of partitions.
+async fn prepare(admin: &Admin, topic: &NewTopic, creates: bool) -> Result<usize, CompactedLogError> {
+    let partitions = match creates {
+        true => admin.ensure_compacted_topic(topic).await?,
+        false => admin.find_compacted_topic(&topic.name).await?,
+    };
+    match admin.check_compacted(&topic.name).await {
+        // A worker that may not describe the topic's settings has to trust them.
+        Ok(()) | Err(CompactedLogError::Admin(_)) => Ok(partitions),
+        Err(error) => Err(error),
+    }
+}
+
+fn unusable(topic: &str, error: CompactedLogError) -> Error {
+    match error {
+        CompactedLogError::Missing => {
+            Error::config(format!("Topic '{topic}' does not exist; create it with cleanup.policy=compact"))
         }
-    }
-    Err(Error::config(format!("Topic '{topic}' does not exist; create it with cleanup.policy=compact")))
-}
-
-/// A worker that may not describe the topic's settings has to trust them.
-async fn check_compacted(admin: &Admin, topic: &str) -> Result<(), Error> {
-    let described = admin.describe_configs(&[ConfigResource::topic(topic)], false).await.unwrap_or_default();
-    let mut entries = described.into_iter().flat_map(|(_, entries)| entries.unwrap_or_default());
-    match entries.find(|entry| entry.name == "cleanup.policy").and_then(|entry| entry.value) {
-        Some(policy) if policy != "compact" => Err(Error::config(format!(
+        CompactedLogError::NotCompacted(policy) => Error::config(format!(
             "Topic '{topic}' has cleanup.policy={policy}, so retention would delete Connect's state; set cleanup.policy=compact"
-        ))),
-        _ => Ok(()),
+        )),
+        CompactedLogError::NotCreated(refusal) => {
+            let message = refusal.message.unwrap_or_else(|| refusal.code.to_string());
+            Error::new(format!("Unable to create topic(s) '{topic}': {message}"))
+                .caused_by(broker_error(refusal.code, message))
+        }
+        error => Error::new(format!("Topic '{topic}' cannot be read: {error}")),
     }
 }
 
-async fn follow(mut consumer: Consumer, mut apply: Apply, progress: watch::Sender<Positions>) {
-    loop {
-        let read = match consumer.next().await {
-            Ok(Event::Records(records)) => replay(&records, &mut apply),
-            Ok(Event::EndOfPartition { partition, offset }) => Ok((partition, offset)),
-            Ok(_) => continue,
-            Err(error) => Err(Error::new(error.to_string())),
-        };
-        match read {
-            Ok(position) => progress.send_modify(|positions| positions.extend([position])),
-            Err(error) => {
-                tracing::error!("an internal topic cannot be read, retrying: {error}");
-                sleep(crate::limits::RETRY_PAUSE_MAX).await;
-                for (partition, offset) in progress.borrow().iter() {
-                    // Seeking fails only for a partition that is not assigned.
-                    let _ = consumer.seek(partition, StartAt::Offset(*offset));
+async fn follow(mut log: CompactedLog, partitions: usize, mut apply: Apply) {
+    let mut replay = |partition: &TopicPartition, records: &[Record<'_>]| {
+        for Record { key, value, offset, .. } in records {
+            match value.map_or(Ok(Value::Null), serde_json::from_slice) {
+                Ok(value) => apply(*offset, &String::from_utf8_lossy(key.unwrap_or_default()), value),
+                Err(error) => {
+                    tracing::error!("{partition}: skipping offset {offset}, which is not JSON: {error}")
                 }
             }
         }
-    }
-}
-
-fn replay(records: &Records, apply: &mut Apply) -> Result<(TopicPartition, i64), Error> {
-    for record in records {
-        let record = record.context("a record is damaged")?;
-        let key = String::from_utf8_lossy(record.key.unwrap_or_default());
-        match record.value.map_or(Ok(Value::Null), serde_json::from_slice) {
-            Ok(value) => apply(record.offset, &key, value),
-            Err(error) => tracing::error!(
-                "{}: skipping offset {}, which is not JSON: {error}",
-                records.partition(),
-                record.offset
-            ),
+        Ok(())
+    };
+    loop {
+        let error = log.follow(partitions, &mut replay).await;
+        if error.is_of_content() {
+            return tracing::error!("an internal topic is no longer read: {error}");
         }
+        tracing::error!("an internal topic cannot be read, retrying: {error}");
+        sleep(RETRY_PAUSE_MAX).await;
     }
-    Ok((records.partition().clone(), records.next_offset()))
 }

@@ -30,7 +30,7 @@ impl Stored {
         let of_worker = |setting| Tail::new(flow, Side::Target, flow.worker_setting(setting).to_owned());
         let (side, topic) = flow.offset_syncs_topic();
         let mut syncs_topic = Tail::new(flow, side, topic)?;
-        syncs_topic.records_max = STATUS_SYNCS_MAX;
+        syncs_topic.log.limit_to_last(STATUS_SYNCS_MAX);
         Ok(Self {
             offsets: Offsets::new(),
             syncs: BTreeMap::new(),
