@@ -9,20 +9,19 @@ use klamm_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use klamm_protocol::messages::{HeartbeatRequest, JoinGroupRequest, LeaveGroupRequest, SyncGroupRequest};
 use klamm_protocol::{ApiKey, ErrorCode};
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Coordinator};
 use crate::connection::Connection;
 use crate::{ClientConfig, RequestError};
 
 /// The four requests of a classic group's member. The caller decides when to send them and what the bytes
 /// mean.
 ///
-/// No method retries. After an error the next request looks the coordinator up again.
+/// No method retries. After an error that may mean a move, the next request looks the coordinator up again.
 pub struct ClassicMember {
     cluster: Arc<Cluster>,
     group: String,
     protocol_type: String,
     member_id: String,
-    coordinator: Option<i32>,
 }
 
 /// A generation that a [`ClassicMember`] has joined.
@@ -44,13 +43,7 @@ impl ClassicMember {
     /// Returns a member that has not joined yet.
     pub fn new(config: ClientConfig, group: &str, protocol_type: &str) -> Self {
         let (group, protocol_type) = (group.to_owned(), protocol_type.to_owned());
-        Self {
-            cluster: Cluster::new(config),
-            group,
-            protocol_type,
-            member_id: String::new(),
-            coordinator: None,
-        }
+        Self { cluster: Cluster::new(config), group, protocol_type, member_id: String::new() }
     }
 
     /// Joins with metadata for each protocol, the preferred one first. Waits for the other members.
@@ -60,7 +53,9 @@ impl ClassicMember {
         session_timeout_ms: i32,
         rebalance_timeout_ms: i32,
     ) -> Result<Generation, RequestError> {
-        let connection = self.connect().await?;
+        let cluster = Arc::clone(&self.cluster);
+        let coordinator = cluster.group_coordinator(&self.group).await?;
+        let connection = coordinator.connection().await?;
         let version = connection.version_of(ApiKey::JoinGroup)?;
         let patience = connection.timeout() + Duration::from_millis(rebalance_timeout_ms.max(0) as u64);
         loop {
@@ -85,7 +80,7 @@ impl ClassicMember {
                 self.member_id = response.member_id.into_owned();
                 continue;
             }
-            self.check(&connection, ApiKey::JoinGroup, response.error_code)?;
+            self.check(coordinator, &connection, ApiKey::JoinGroup, response.error_code)?;
             self.member_id = response.member_id.into_owned();
             let members = response.members.into_iter();
             return Ok(Generation {
@@ -104,7 +99,9 @@ impl ClassicMember {
         generation: &Generation,
         assignments: Vec<(String, Vec<u8>)>,
     ) -> Result<Vec<u8>, RequestError> {
-        let connection = self.connect().await?;
+        let cluster = Arc::clone(&self.cluster);
+        let coordinator = cluster.group_coordinator(&self.group).await?;
+        let connection = coordinator.connection().await?;
         let request = SyncGroupRequest {
             group_id: self.group.as_str().into(),
             generation_id: generation.id,
@@ -121,13 +118,15 @@ impl ClassicMember {
                 .collect(),
         };
         let response = connection.call(&request).await?;
-        self.check(&connection, ApiKey::SyncGroup, response.error_code)?;
+        self.check(coordinator, &connection, ApiKey::SyncGroup, response.error_code)?;
         Ok(response.assignment.into_owned())
     }
 
     /// Keeps the session alive. It is refused with `REBALANCE_IN_PROGRESS` when the member has to join again.
     pub async fn heartbeat(&mut self, generation: &Generation) -> Result<(), RequestError> {
-        let connection = self.connect().await?;
+        let cluster = Arc::clone(&self.cluster);
+        let coordinator = cluster.group_coordinator(&self.group).await?;
+        let connection = coordinator.connection().await?;
         let request = HeartbeatRequest {
             group_id: self.group.as_str().into(),
             generation_id: generation.id,
@@ -135,13 +134,15 @@ impl ClassicMember {
             group_instance_id: None,
         };
         let code = connection.call(&request).await?.error_code;
-        self.check(&connection, ApiKey::Heartbeat, code)
+        self.check(coordinator, &connection, ApiKey::Heartbeat, code)
     }
 
     /// Leaves the group, so that it rebalances without waiting for the session to expire.
     pub async fn leave(mut self) -> Result<(), RequestError> {
+        let cluster = Arc::clone(&self.cluster);
+        let coordinator = cluster.group_coordinator(&self.group).await?;
         // The coordinator's own connection may still be waiting for a JoinGroup that the caller gave up.
-        let connection = self.cluster.broker(self.cluster.group_coordinator(&self.group).await?).await?;
+        let connection = coordinator.side_connection().await?;
         let member =
             MemberIdentity { member_id: self.member_id.as_str().into(), ..MemberIdentity::default() };
         let request = LeaveGroupRequest {
@@ -150,26 +151,23 @@ impl ClassicMember {
             members: vec![member],
         };
         let code = connection.call(&request).await?.error_code;
-        self.check(&connection, ApiKey::LeaveGroup, code)
+        self.check(coordinator, &connection, ApiKey::LeaveGroup, code)
     }
 
-    /// Forgets the coordinator; only an answer from it makes `check` remember it again.
-    async fn connect(&mut self) -> Result<Connection, RequestError> {
-        let node = match self.coordinator.take() {
-            Some(node) => node,
-            None => self.cluster.group_coordinator(&self.group).await?,
-        };
-        Ok(self.cluster.coordinator(node).await?)
-    }
-
-    fn check(&mut self, connection: &Connection, api: ApiKey, code: ErrorCode) -> Result<(), RequestError> {
+    fn check(
+        &mut self,
+        coordinator: Coordinator<'_>,
+        connection: &Connection,
+        api: ApiKey,
+        code: ErrorCode,
+    ) -> Result<(), RequestError> {
+        coordinator.answered(code);
         if code == ErrorCode::UNKNOWN_MEMBER_ID {
             self.member_id.clear();
         }
         if code.is_error() {
             return Err(RequestError::Refused { broker: connection.broker().clone(), api, code });
         }
-        self.coordinator = connection.broker().id;
         Ok(())
     }
 }

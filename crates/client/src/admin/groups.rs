@@ -12,11 +12,11 @@ use klamm_protocol::messages::{
 use klamm_protocol::{ErrorCode, Request};
 
 use super::{Admin, AdminError, Outcomes, Refusal};
-use crate::TopicPartition;
-use crate::cluster::CoordinatorType;
+use crate::cluster::{CoordinatorType, Topics};
 use crate::consumer::group::{offsets, subscription};
 use crate::erased::erased;
 use crate::topic_partition::by_topic;
+use crate::{GroupMetadata, TopicPartition};
 
 pub use crate::consumer::group::offsets::GroupOffset;
 
@@ -114,7 +114,8 @@ erased!(
         pub async fn find_group_coordinator(&self, group: &str) -> Result<i32, AdminError> {
             self.cluster
                 .retrying(self.cluster.api_deadline(), AdminError::is_retriable, || async {
-                    let (_, found) = self.cluster.find_coordinator(CoordinatorType::Group, group).await?;
+                    let (_, found) =
+                        self.cluster.find_coordinator(CoordinatorType::Group, group, None).await?;
                     found.map_err(|(code, message)| refused(group, Refusal { code, message }))
                 })
                 .await
@@ -138,15 +139,19 @@ erased!(
             group: &str,
             partitions: Option<&[TopicPartition]>,
         ) -> Result<BTreeMap<TopicPartition, GroupOffset>, AdminError> {
-            let deadline = self.cluster.api_deadline();
-            self.cluster
-                .retrying(deadline, offsets::OffsetsError::is_retriable, || async {
-                    let node = self.cluster.group_coordinator(group).await?;
-                    let connection = self.cluster.broker(node).await.map_err(crate::RequestError::from)?;
-                    offsets::fetch(&self.cluster, &connection, group, None, partitions).await
-                })
-                .await
-                .map_err(|error| offsets_error(group, error))
+            self.fetch_group_offsets(group, None, partitions).await
+        }
+
+        /// Returns committed offsets in the name of a member of a consumer or streams group whose coordinator
+        /// assigns. A coordinator that does not know the member in this epoch refuses, so one that was deposed
+        /// before the member got its assignment cannot answer with old offsets.
+        pub async fn list_group_offsets_as(
+            &self,
+            member: &GroupMetadata,
+            partitions: &[TopicPartition],
+        ) -> Result<BTreeMap<TopicPartition, GroupOffset>, AdminError> {
+            let committer = offsets::Committer::of(member);
+            self.fetch_group_offsets(&member.group_id, Some(&committer), Some(partitions)).await
         }
 
         /// Sets a group's offsets. The group must have no members.
@@ -159,10 +164,10 @@ erased!(
             let committed = self
                 .cluster
                 .retrying(deadline, offsets::OffsetsError::is_retriable, || async {
-                    let node = self.cluster.group_coordinator(group).await?;
-                    let connection = self.cluster.broker(node).await.map_err(crate::RequestError::from)?;
-                    offsets::commit(&self.cluster, &connection, group, &offsets::Committer::none(), offsets)
-                        .await
+                    let coordinator = self.cluster.group_coordinator(group).await?;
+                    let connection = coordinator.side_connection().await?;
+                    let nobody = offsets::Committer::none();
+                    offsets::commit(&self.cluster, coordinator, &connection, group, &nobody, offsets).await
                 })
                 .await
                 .map_err(|error| offsets_error(group, error))?;
@@ -244,6 +249,24 @@ impl Admin {
         Ok(outcomes)
     }
 
+    async fn fetch_group_offsets(
+        &self,
+        group: &str,
+        member: Option<&offsets::Committer>,
+        partitions: Option<&[TopicPartition]>,
+    ) -> Result<BTreeMap<TopicPartition, GroupOffset>, AdminError> {
+        let cluster = &self.cluster;
+        let fetched =
+            cluster.retrying(cluster.api_deadline(), offsets::OffsetsError::is_retriable, || async {
+                // A client that only watches offsets has no other way to learn that their coordinator is fenced.
+                if cluster.metadata().generation > 0 && cluster.is_stale() {
+                    cluster.refresh(Topics::None, false).await?;
+                }
+                offsets::fetch(cluster, group, member, partitions).await
+            });
+        fetched.await.map_err(|error| offsets_error(group, error))
+    }
+
     /// Asks a group's coordinator, looking it up again as long as answers say that it is worth it.
     pub(super) async fn of_coordinator<R: Request, T>(
         &self,
@@ -253,11 +276,11 @@ impl Admin {
     ) -> Result<(i32, T), AdminError> {
         self.cluster
             .retrying(self.cluster.api_deadline(), AdminError::is_retriable, || async {
-                let node = self.cluster.group_coordinator(group).await?;
-                let connection = self.cluster.broker(node).await.map_err(crate::RequestError::from)?;
-                let response = connection.call(request).await?;
-                let checked = check(response).map_err(|refusal| refused(group, refusal))?;
-                Ok((node, checked))
+                let coordinator = self.cluster.group_coordinator(group).await?;
+                let checked = check(coordinator.side_connection().await?.call(request).await?);
+                let node = coordinator.node;
+                coordinator.answered(checked.as_ref().err().map_or(ErrorCode::NONE, |refusal| refusal.code));
+                Ok((node, checked.map_err(|refusal| refused(group, refusal))?))
             })
             .await
     }

@@ -112,11 +112,11 @@ erased!(
             let cluster = &self.cluster;
             cluster
                 .retrying(cluster.api_deadline(), AdminError::is_retriable, || async {
-                    let coordinator =
-                        cluster.coordinator_of(CoordinatorType::Transaction, transactional_id).await?;
-                    let connection = cluster.broker(coordinator).await.map_err(RequestError::from)?;
-                    let response = connection.call(&request).await?;
+                    let asked = cluster.coordinator(CoordinatorType::Transaction, transactional_id).await?;
+                    let response = asked.side_connection().await?.call(&request).await?;
                     let state = response.transaction_states.into_iter().next().unwrap_or_default();
+                    let coordinator = asked.node;
+                    asked.answered(state.error_code);
                     let refused = |refusal| {
                         AdminError::refused(format!("transactional id `{transactional_id}`"), refusal)
                     };
@@ -153,14 +153,12 @@ erased!(
             let cluster = &self.cluster;
             cluster
                 .retrying(cluster.api_deadline(), AdminError::is_retriable, || async {
-                    let coordinator =
-                        cluster.coordinator_of(CoordinatorType::Transaction, transactional_id).await?;
-                    let connection = cluster.broker(coordinator).await.map_err(RequestError::from)?;
-                    Refusal::check(connection.call(&request).await?.error_code, None::<&str>).map_err(
-                        |refusal| {
-                            AdminError::refused(format!("transactional id `{transactional_id}`"), refusal)
-                        },
-                    )
+                    let asked = cluster.coordinator(CoordinatorType::Transaction, transactional_id).await?;
+                    let code = asked.side_connection().await?.call(&request).await?.error_code;
+                    asked.answered(code);
+                    Refusal::check(code, None::<&str>).map_err(|refusal| {
+                        AdminError::refused(format!("transactional id `{transactional_id}`"), refusal)
+                    })
                 })
                 .await
         }

@@ -1,12 +1,20 @@
 //! A connection to any broker of several, without waiting long for one that keeps silent.
+//!
+//! Brokers take turns, because one that is cut off from its cluster answers like any other, with leaders
+//! and coordinators that are no more. Only brokers of the latest metadata are in the turn, so the first
+//! answer of a healthy broker ends the questions to a fenced one. A bootstrap address names no broker, and
+//! serves only while no broker's connection is open.
 
 use std::future::{Future, poll_fn};
 use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
 use super::{Cluster, NodeKey};
 use crate::connection::Connection;
+use crate::erased::erased;
 use crate::error::{BrokerName, ConnectError};
 
 /// How long a broker may take to let us in before another one is tried beside it: many round trips, but far
@@ -16,13 +24,96 @@ pub(super) const ALONE: Duration = Duration::from_secs(1);
 
 type Attempt<'a> = Pin<Box<dyn Future<Output = Result<Connection, ConnectError>> + Send + 'a>>;
 
+/// After so many questions to the only open connection another broker is dialled. A short command needs
+/// fewer, and a client that repeats its questions soon gets a second opinion.
+const LONELY_QUESTIONS_MAX: usize = 4;
+
+type Candidate = (NodeKey, BrokerName);
+
+/// Whose turn it is.
+#[derive(Default)]
+pub(super) struct Turn {
+    questions: AtomicUsize,
+    /// Questions that only one connection could take.
+    lonely: AtomicUsize,
+}
+
+erased!(
+    /// The choice of a broker.
+    impl Cluster {
+        /// Returns a connection to any broker; to the `doubted` one only if no other lets us in.
+        pub(super) async fn any_broker_but(&self, doubted: Option<i32>) -> Result<Connection, ConnectError> {
+            let start = self.turn.questions.fetch_add(1, Ordering::Relaxed);
+            let (mut known, bootstrap) = self.candidates(start);
+            let has_choice = known.len() != 1;
+            let doubted = doubted.filter(|_| has_choice).and_then(|id| self.name_of(id).ok());
+            let mut open = self.open_connections(&known);
+            open.retain(|connection| Some(connection.broker()) != doubted.as_ref());
+            if open.is_empty() && doubted.is_none() {
+                open = self.open_connections(&bootstrap);
+                let first = start % open.len().max(1);
+                open.rotate_left(first);
+            }
+            let avoided = match &open[..] {
+                [] => doubted,
+                [only] if has_choice && self.turn.has_been_lonely() => Some(only.broker().clone()),
+                [first, ..] => return Ok(first.clone()),
+            };
+            if avoided.is_some() {
+                // A broker that was dialled before and has no connection now may be down.
+                let slots = self.slots.lock();
+                known.sort_by_key(|(key, _)| slots.contains_key(key));
+            }
+            known.extend(bootstrap);
+            let is_avoided = |name: &BrokerName| {
+                avoided.as_ref().is_some_and(|it| (&it.host, it.port) == (&name.host, name.port))
+            };
+            known.sort_by_key(|(_, name)| is_avoided(name));
+            self.first_of(known).await
+        }
+    }
+);
+
+impl Turn {
+    fn has_been_lonely(&self) -> bool {
+        (self.lonely.fetch_add(1, Ordering::Relaxed) + 1).is_multiple_of(LONELY_QUESTIONS_MAX)
+    }
+}
+
 impl Cluster {
+    /// Returns a connection to any broker.
+    pub(crate) async fn any_broker(&self) -> Result<Connection, ConnectError> {
+        self.any_broker_but(None).await
+    }
+
+    /// Returns the known brokers, beginning with the one whose turn it is, and the bootstrap addresses.
+    fn candidates(&self, start: usize) -> (Vec<Candidate>, Vec<Candidate>) {
+        let name = |id, host: &str, port| BrokerName { id, host: Arc::from(host), port };
+        let metadata = self.metadata();
+        let known = metadata.brokers.values();
+        let mut known: Vec<_> =
+            known.map(|it| (NodeKey::Broker(it.id), name(Some(it.id), &it.host, it.port))).collect();
+        known.rotate_left(start % metadata.brokers.len().max(1));
+        let bootstrap = self.config.bootstrap();
+        let bootstrap = bootstrap.iter().enumerate();
+        (
+            known,
+            bootstrap.map(|(at, (host, port))| (NodeKey::Bootstrap(at), name(None, host, *port))).collect(),
+        )
+    }
+
+    fn open_connections(&self, candidates: &[Candidate]) -> Vec<Connection> {
+        let slots = self.slots.lock();
+        let open = |(key, name): &Candidate| {
+            let slot = slots.get(key)?.try_lock().ok()?;
+            slot.connection.as_ref().filter(|it| !it.is_closed() && it.broker() == name).cloned()
+        };
+        candidates.iter().filter_map(open).collect()
+    }
+
     /// The first of these that lets us in. They are tried in this order, the next one when those before have
     /// failed or kept silent for a while.
-    pub(super) async fn first_of(
-        &self,
-        candidates: Vec<(NodeKey, BrokerName)>,
-    ) -> Result<Connection, ConnectError> {
+    async fn first_of(&self, candidates: Vec<Candidate>) -> Result<Connection, ConnectError> {
         let mut candidates = candidates.into_iter();
         let mut attempts: Vec<Attempt<'_>> = Vec::new();
         let mut failures: Vec<ConnectError> = Vec::new();

@@ -2,6 +2,7 @@
 
 mod any;
 mod controller;
+mod coordinators;
 mod metadata;
 mod outage;
 
@@ -12,13 +13,16 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use klamm_net::{Network, TcpNetwork};
+use klamm_protocol::messages::MetadataRequest;
 use klamm_protocol::messages::metadata_request::MetadataRequestTopic;
-use klamm_protocol::messages::{FindCoordinatorRequest, MetadataRequest};
 use klamm_protocol::{ApiKey, ErrorCode, Request, Uuid};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use self::any::Turn;
 pub(crate) use self::controller::CONTROLLER_ENDPOINTS;
+use self::coordinators::Coordinators;
+pub(crate) use self::coordinators::{Coordinator, CoordinatorType};
 pub(crate) use self::metadata::Metadata;
 pub use self::metadata::{Broker, Partition, Topic};
 use self::outage::Outage;
@@ -35,13 +39,6 @@ pub(crate) enum Topics<'t> {
     All,
     None,
     Named(&'t [Arc<str>]),
-}
-
-/// What a coordinator coordinates, with its number on the wire.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum CoordinatorType {
-    Group = 0,
-    Transaction = 1,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -71,7 +68,8 @@ pub(crate) struct Cluster {
     slots: Mutex<BTreeMap<NodeKey, Arc<tokio::sync::Mutex<Slot>>>>,
     metadata: ArcSwap<Metadata>,
     refreshing: tokio::sync::Mutex<()>,
-    next_start: std::sync::atomic::AtomicUsize,
+    turn: Turn,
+    coordinators: ArcSwap<Coordinators>,
     outage: Outage,
 }
 
@@ -88,7 +86,8 @@ impl Cluster {
             slots: Mutex::default(),
             metadata: ArcSwap::default(),
             refreshing: tokio::sync::Mutex::default(),
-            next_start: Default::default(),
+            turn: Turn::default(),
+            coordinators: ArcSwap::default(),
             outage: Outage::default(),
         })
     }
@@ -122,11 +121,6 @@ impl Cluster {
         self.connect_to(NodeKey::Fetch(id), id).await
     }
 
-    /// A connection to a broker as a group's coordinator, which answers a join when all members have come.
-    pub(crate) async fn coordinator(&self, id: i32) -> Result<Connection, ConnectError> {
-        self.connect_to(NodeKey::Coordinator(id), id).await
-    }
-
     async fn connect_to(&self, key: NodeKey, id: i32) -> Result<Connection, ConnectError> {
         self.connect(key, self.name_of(id)?).await
     }
@@ -135,29 +129,6 @@ impl Cluster {
         let metadata = self.metadata();
         let broker = metadata.brokers.get(&id).ok_or(ConnectError::UnknownBroker { id })?;
         Ok(BrokerName { id: Some(id), host: Arc::from(broker.host.as_str()), port: broker.port })
-    }
-
-    fn candidates(&self) -> Vec<(NodeKey, BrokerName)> {
-        let metadata = self.metadata();
-        let known = metadata.brokers.values().map(|broker| {
-            let host = Arc::from(broker.host.as_str());
-            (NodeKey::Broker(broker.id), BrokerName { id: Some(broker.id), host, port: broker.port })
-        });
-        let bootstrap = self.config.bootstrap().iter().enumerate().map(|(index, (host, port))| {
-            (NodeKey::Bootstrap(index), BrokerName { id: None, host: Arc::from(host.as_str()), port: *port })
-        });
-        known.chain(bootstrap).collect()
-    }
-
-    /// One of the candidates' connections that is open already, another one each time: a broker that has lost
-    /// its cluster answers like any other, with leaders that are no more.
-    fn open_connection(&self, candidates: &[(NodeKey, BrokerName)], start: usize) -> Option<Connection> {
-        let slots = self.slots.lock();
-        let (before, behind) = candidates.split_at(start % candidates.len().max(1));
-        behind.iter().chain(before).find_map(|(key, name)| {
-            let slot = slots.get(key)?.try_lock().ok()?;
-            slot.connection.as_ref().filter(|c| !c.is_closed() && c.broker() == name).cloned()
-        })
     }
 
     /// Fetches metadata. Calls at the same time share one request where it serves them all.
@@ -177,13 +148,13 @@ impl Cluster {
         if serves && now.generation > before {
             return Ok(now);
         }
-        self.fetch(topics, allow_auto_topic_creation).await
+        self.fetch_from(&self.any_broker().await?, topics, allow_auto_topic_creation).await
     }
 
     /// Fetches these topics' metadata even if another answer has just told of them.
     pub(crate) async fn fetch_topics(&self, names: &[Arc<str>]) -> Result<Arc<Metadata>, RequestError> {
         let _turn = self.refreshing.lock().await;
-        self.fetch(Topics::Named(names), false).await
+        self.fetch_from(&self.any_broker().await?, Topics::Named(names), false).await
     }
 
     /// Takes over a leader that a broker has named in its answer.
@@ -200,17 +171,6 @@ impl Cluster {
     /// Whether the picture is older than `metadata.max.age.ms`.
     pub(crate) fn is_stale(&self) -> bool {
         now_ms() - self.metadata().fetched_at_ms >= self.config.metadata_max_age_ms
-    }
-
-    /// The broker that coordinates a group.
-    pub(crate) async fn group_coordinator(&self, group: &str) -> Result<i32, RequestError> {
-        self.coordinator_of(CoordinatorType::Group, group).await
-    }
-
-    /// The broker that coordinates a group or a transactional id.
-    pub(crate) async fn coordinator_of(&self, kind: CoordinatorType, key: &str) -> Result<i32, RequestError> {
-        let (broker, found) = self.find_coordinator(kind, key).await?;
-        found.map_err(|(code, _)| RequestError::Refused { broker, api: ApiKey::FindCoordinator, code })
     }
 
     /// Repeats an attempt until it succeeds, fails for good, or the deadline has come.
@@ -283,16 +243,6 @@ erased!(
             Connection::open(&*self.network, self.name_of(id)?, &self.config, &self.security).await
         }
 
-        /// A connection to any broker: known ones first, then the bootstrap servers.
-        pub(crate) async fn any_broker(&self) -> Result<Connection, ConnectError> {
-            let candidates = self.candidates();
-            let start = self.next_start.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-            if let Some(connection) = self.open_connection(&candidates, start) {
-                return Ok(connection);
-            }
-            self.first_of(in_turn(candidates, start)).await
-        }
-
         async fn connect(&self, key: NodeKey, name: BrokerName) -> Result<Connection, ConnectError> {
             let slot = Arc::clone(self.slots.lock().entry(key).or_insert_with(|| {
                 Arc::new(tokio::sync::Mutex::new(Slot {
@@ -331,10 +281,14 @@ erased!(
             }
         }
 
-        async fn fetch(&self, topics: Topics<'_>, auto_create: bool) -> Result<Arc<Metadata>, RequestError> {
-            let connection = self.any_broker().await?;
+        async fn fetch_from(
+            &self,
+            connection: &Connection,
+            topics: Topics<'_>,
+            auto_create: bool,
+        ) -> Result<Arc<Metadata>, RequestError> {
             if self.config.asks_controllers() && topics == Topics::None {
-                return self.fetch_controllers(&connection).await;
+                return self.fetch_controllers(connection).await;
             }
             let request = metadata_request(topics, auto_create);
             let response = connection.call(&request).await?;
@@ -346,44 +300,8 @@ erased!(
             self.metadata.store(Arc::clone(&next));
             Ok(next)
         }
-
-        /// The same with what the asked broker says where there is none.
-        pub(crate) async fn find_coordinator(
-            &self,
-            kind: CoordinatorType,
-            key: &str,
-        ) -> Result<(BrokerName, Result<i32, (ErrorCode, Option<String>)>), RequestError> {
-            let connection = self.any_broker().await?;
-            let batched = connection.version_of(ApiKey::FindCoordinator)? >= 4;
-            let request = FindCoordinatorRequest {
-                key: if batched { "".into() } else { key.into() },
-                key_type: kind as i8,
-                coordinator_keys: if batched { vec![key.into()] } else { Vec::new() },
-            };
-            let response = connection.call(&request).await?;
-            let named = response.coordinators.into_iter().next();
-            let (code, node, message) = match named {
-                Some(named) => (named.error_code, named.node_id, named.error_message),
-                None => (response.error_code, response.node_id, response.error_message),
-            };
-            let broker = connection.broker().clone();
-            if code.is_error() {
-                return Ok((broker, Err((code, message.map(|message| message.into_owned())))));
-            }
-            if !self.metadata().brokers.contains_key(&node) {
-                self.refresh(Topics::None, false).await?;
-            }
-            Ok((broker, Ok(node)))
-        }
     }
 );
-
-/// Turns among the known brokers, which come first; the bootstrap servers stay behind them.
-fn in_turn(mut candidates: Vec<(NodeKey, BrokerName)>, start: usize) -> Vec<(NodeKey, BrokerName)> {
-    let known = candidates.iter().filter(|(key, _)| !matches!(key, NodeKey::Bootstrap(_))).count();
-    candidates[..known].rotate_left(start % known.max(1));
-    candidates
-}
 
 fn metadata_request<'t>(topics: Topics<'t>, allow_auto_topic_creation: bool) -> MetadataRequest<'t> {
     let named = |names: &'t [Arc<str>]| {

@@ -6,7 +6,8 @@ use klamm_protocol::ErrorCode;
 
 use super::group::offsets::{self, Committer, GroupOffset, OffsetsError};
 use super::{Shared, State};
-use crate::{RequestError, TopicPartition};
+use crate::cluster::Cluster;
+use crate::{GroupProtocol, RequestError, TopicPartition};
 
 /// Why offsets are not committed.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -111,11 +112,7 @@ async fn commit(
             if shared.state.lock().committer.losses != committer.losses {
                 return Err(OffsetsError::Refused(ErrorCode::ILLEGAL_GENERATION));
             }
-            let attempt = attempt(shared, group, offsets, committer).await;
-            if attempt.is_err() {
-                shared.state.lock().coordinator = None;
-            }
-            attempt
+            attempt(&shared.cluster, group, committer, offsets).await
         })
         .await?;
     let mut state = shared.state.lock();
@@ -128,34 +125,35 @@ async fn commit(
     refused.map_or(Ok(()), |(partition, code)| Err(CommitError::Refused { code, partition: Some(partition) }))
 }
 
-/// Fetches committed offsets from the coordinator.
+/// Fetches committed offsets from the coordinator, in the member's name where the protocol has epochs.
 pub(super) async fn committed(
     shared: &Shared,
     group: &str,
     partitions: &[TopicPartition],
 ) -> Result<BTreeMap<TopicPartition, GroupOffset>, OffsetsError> {
+    // The answer to the heartbeat that has raised the epoch may still be on its way.
+    let is_passing = |error: &OffsetsError| {
+        error.is_retriable() || matches!(error, OffsetsError::Refused(ErrorCode::STALE_MEMBER_EPOCH))
+    };
+    let has_epochs = shared.config.group_protocol == GroupProtocol::Consumer;
     let cluster = &shared.cluster;
     cluster
-        .retrying(cluster.api_deadline(), OffsetsError::is_retriable, || async {
-            let node = cluster.group_coordinator(group).await?;
-            let connection = cluster.broker(node).await.map_err(RequestError::from)?;
-            offsets::fetch(cluster, &connection, group, None, Some(partitions)).await
+        .retrying(cluster.api_deadline(), is_passing, || async {
+            let committer = shared.state.lock().committer.clone();
+            let member = (has_epochs && committer.generation > 0).then_some(&committer);
+            offsets::fetch(cluster, group, member, Some(partitions)).await
         })
         .await
 }
 
-async fn attempt(
-    shared: &Shared,
+/// Commits once, behind the member's other requests.
+pub(super) async fn attempt(
+    cluster: &Cluster,
     group: &str,
-    offsets: &BTreeMap<TopicPartition, GroupOffset>,
     committer: &Committer,
+    offsets: &BTreeMap<TopicPartition, GroupOffset>,
 ) -> Result<Vec<(TopicPartition, ErrorCode)>, OffsetsError> {
-    let known = shared.state.lock().coordinator;
-    let node = match known {
-        Some(node) => node,
-        None => shared.cluster.group_coordinator(group).await?,
-    };
-    shared.state.lock().coordinator = Some(node);
-    let connection = shared.cluster.coordinator(node).await.map_err(RequestError::from)?;
-    offsets::commit(&shared.cluster, &connection, group, committer, offsets).await
+    let coordinator = cluster.group_coordinator(group).await?;
+    let connection = coordinator.connection().await?;
+    offsets::commit(cluster, coordinator, &connection, group, committer, offsets).await
 }

@@ -283,7 +283,7 @@ impl Driver {
             Event::Listed { lookups, result } => self.listed(&lookups, result, now),
             Event::Group(event) => {
                 if let Some(group) = &mut self.group {
-                    group.handle(&self.shared, event, now);
+                    group.handle(event, now);
                 }
             }
             Event::TopicsListed(result) => {

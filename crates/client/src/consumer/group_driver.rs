@@ -21,9 +21,8 @@ use super::group::subscription::PROTOCOL_TYPE;
 use super::positions::StartAt;
 use super::{CommitError, ConsumeError, Event, Revocation, Shared, State, commit, group_heartbeat};
 use crate::clock::now_ms;
-use crate::cluster::{Metadata, Topics};
+use crate::cluster::{CoordinatorType, Metadata, Topics};
 use crate::config::{ConsumerConfig, GroupProtocol};
-use crate::connection::Connection;
 use crate::{RequestError, TopicPartition};
 
 /// What came of something the membership asked for.
@@ -133,7 +132,7 @@ impl GroupDriver {
         match action {
             Action::FindCoordinator => {
                 events.spawn(async move {
-                    let found = shared.cluster.group_coordinator(&group).await;
+                    let found = shared.cluster.coordinator_id(CoordinatorType::Group, &group).await;
                     DriverEvent::Group(GroupEvent::CoordinatorFound(found))
                 });
             }
@@ -270,10 +269,9 @@ impl GroupDriver {
         });
     }
 
-    pub(super) fn handle(&mut self, shared: &Shared, event: GroupEvent, now: i64) {
+    pub(super) fn handle(&mut self, event: GroupEvent, now: i64) {
         match event {
             GroupEvent::CoordinatorFound(found) => {
-                shared.state.lock().coordinator = found.as_ref().ok().copied();
                 self.membership.coordinator_found(found.is_ok(), now);
             }
             GroupEvent::Joined(Ok(joined)) => {
@@ -390,22 +388,14 @@ fn assigned(shared: &Shared, partitions: Vec<TopicPartition>) {
     shared.wake.notify_one();
 }
 
-pub(super) async fn coordinator(shared: &Shared, group: &str) -> Result<Connection, RequestError> {
-    let known = shared.state.lock().coordinator;
-    let node = match known {
-        Some(node) => node,
-        None => shared.cluster.group_coordinator(group).await?,
-    };
-    Ok(shared.cluster.coordinator(node).await?)
-}
-
 async fn send_join(
     shared: &Shared,
     group: &str,
     join: Join,
     rebalance_timeout_ms: i32,
 ) -> Result<Joined, RequestError> {
-    let connection = coordinator(shared, group).await?;
+    let coordinator = shared.cluster.group_coordinator(group).await?;
+    let connection = coordinator.connection().await?;
     let protocols = join.protocols.iter().map(|(name, metadata)| JoinGroupRequestProtocol {
         name: (*name).into(),
         metadata: metadata.as_slice().into(),
@@ -424,7 +414,9 @@ async fn send_join(
     // The coordinator answers when all members have joined, at the latest after the rebalance timeout.
     let patience = connection.timeout() + std::time::Duration::from_millis(rebalance_timeout_ms as u64);
     let response = connection.enqueue(&request, version, patience).await?.response().await?;
-    Ok(joined(response.decode::<JoinGroupRequest<'_>>()?.into_static()))
+    let joined = joined(response.decode::<JoinGroupRequest<'_>>()?.into_static());
+    coordinator.answered(joined.code);
+    Ok(joined)
 }
 
 fn joined(response: JoinGroupResponse<'static>) -> Joined {
@@ -464,7 +456,8 @@ async fn count_partitions(shared: &Shared, topics: Vec<String>) -> BTreeMap<Stri
 }
 
 async fn send_sync(shared: &Shared, group: &str, sync: Sync) -> Result<(ErrorCode, Vec<u8>), RequestError> {
-    let connection = coordinator(shared, group).await?;
+    let coordinator = shared.cluster.group_coordinator(group).await?;
+    let connection = coordinator.connection().await?;
     let assignments = sync.assignments.iter().map(|(member, assignment)| SyncGroupRequestAssignment {
         member_id: member.as_str().into(),
         assignment: assignment.as_slice().into(),
@@ -479,22 +472,27 @@ async fn send_sync(shared: &Shared, group: &str, sync: Sync) -> Result<(ErrorCod
         assignments: assignments.collect(),
     };
     let response = connection.call(&request).await?;
+    coordinator.answered(response.error_code);
     Ok((response.error_code, response.assignment.into_owned()))
 }
 
 async fn send_heartbeat(shared: &Shared, group: &str, identity: Identity) -> Result<ErrorCode, RequestError> {
-    let connection = coordinator(shared, group).await?;
+    let coordinator = shared.cluster.group_coordinator(group).await?;
+    let connection = coordinator.connection().await?;
     let request = HeartbeatRequest {
         group_id: group.into(),
         generation_id: identity.generation,
         member_id: identity.member_id.as_str().into(),
         group_instance_id: shared.config.group_instance_id.as_deref().map(Into::into),
     };
-    Ok(connection.call(&request).await?.error_code)
+    let code = connection.call(&request).await?.error_code;
+    coordinator.answered(code);
+    Ok(code)
 }
 
 async fn send_leave(shared: &Shared, group: &str, member_id: &str) -> Result<(), RequestError> {
-    let connection = coordinator(shared, group).await?;
+    let coordinator = shared.cluster.group_coordinator(group).await?;
+    let connection = coordinator.connection().await?;
     let version = connection.version_of(ApiKey::LeaveGroup)?;
     let is_batched = version >= 3;
     let member = MemberIdentity { member_id: member_id.into(), ..MemberIdentity::default() };
@@ -503,7 +501,8 @@ async fn send_leave(shared: &Shared, group: &str, member_id: &str) -> Result<(),
         member_id: if is_batched { "".into() } else { member_id.into() },
         members: if is_batched { vec![member] } else { Vec::new() },
     };
-    connection.call(&request).await.map(|_| ())
+    coordinator.answered(connection.call(&request).await?.error_code);
+    Ok(())
 }
 
 #[cfg(test)]

@@ -11,7 +11,6 @@ use klamm_protocol::{ApiKey, ErrorCode, Uuid};
 
 use super::Shared;
 use super::group::assigned::{Beat, Beaten};
-use super::group_driver::coordinator;
 use crate::cluster::Metadata;
 use crate::{RequestError, TopicPartition};
 
@@ -33,11 +32,13 @@ pub(super) async fn send(shared: &Shared, group: &str, beat: Beat) -> Result<Bea
 }
 
 async fn try_send(shared: &Shared, group: &str, beat: Beat) -> Result<Beaten, RequestError> {
-    let connection = coordinator(shared, group).await?;
+    let coordinator = shared.cluster.group_coordinator(group).await?;
+    let connection = coordinator.connection().await?;
     let newest = connection.version_of(ApiKey::ConsumerGroupHeartbeat)?;
     let version = if beat.identity.member_id.is_empty() { NAMES_MEMBERS_UNTIL } else { newest };
     let request = request(shared, group, &beat);
     let response = connection.call_version(&request, version).await?;
+    coordinator.answered(response.error_code);
     beaten(shared, response).await
 }
 
@@ -119,7 +120,8 @@ fn names_of(metadata: &Metadata, assignment: &Assignment) -> Option<Vec<TopicPar
 
 /// Tells the coordinator that a member goes. A static one is expected back.
 pub(super) async fn leave(shared: &Shared, group: &str, member_id: &str) -> Result<(), RequestError> {
-    let connection = coordinator(shared, group).await?;
+    let coordinator = shared.cluster.group_coordinator(group).await?;
+    let connection = coordinator.connection().await?;
     let instance_id = shared.config.group_instance_id.as_deref();
     let request = ConsumerGroupHeartbeatRequest {
         group_id: group.into(),
@@ -128,5 +130,6 @@ pub(super) async fn leave(shared: &Shared, group: &str, member_id: &str) -> Resu
         instance_id: instance_id.map(Into::into),
         ..ConsumerGroupHeartbeatRequest::default()
     };
-    connection.call(&request).await.map(|_| ())
+    coordinator.answered(connection.call(&request).await?.error_code);
+    Ok(())
 }

@@ -146,7 +146,6 @@ struct State {
     /// Partitions about to be revoked are not delivered any more.
     revocation: Revocation,
     committer: Committer,
-    coordinator: Option<i32>,
     last_poll_ms: i64,
     is_polling: bool,
     /// The application has not polled for too long.
@@ -253,7 +252,6 @@ impl Consumer {
                 notices: VecDeque::new(),
                 revocation: Revocation::None,
                 committer,
-                coordinator: None,
                 last_poll_ms: now_ms(),
                 is_polling: false,
                 has_timed_out: false,
@@ -512,6 +510,16 @@ impl Consumer {
         specs: &BTreeMap<TopicPartition, OffsetSpec>,
     ) -> Result<Outcomes<TopicPartition, ListedOffset>, AdminError> {
         self.admin().list_offsets(specs, self.shared.config.isolation_level).await
+    }
+
+    /// Makes this consumer use the coordinators of another consumer of the same cluster. When a request of
+    /// either fails, both move on, so that neither stays with a broker that is cut off from its cluster.
+    pub fn share_coordinators(&self, other: &Self) {
+        self.shared.cluster.share_coordinators(&other.shared.cluster);
+    }
+
+    pub(crate) fn cluster(&self) -> &Cluster {
+        &self.shared.cluster
     }
 
     /// An admin client over the same connections.

@@ -40,6 +40,7 @@ use crate::admin::Admin;
 use crate::clock::{now_ms, wall_ms};
 use crate::cluster::{Cluster, Topic, Topics};
 use crate::config::{ConfigError, ProducerConfig};
+use crate::consumer::Consumer;
 use crate::error::RequestError;
 
 /// A record to be sent.
@@ -314,6 +315,12 @@ impl Producer {
                 SendError::UnknownTopic { topic, code: ErrorCode::UNKNOWN_TOPIC_OR_PARTITION }
             }
         }
+    }
+
+    /// Makes this producer send a transaction's offsets to the coordinator that the consumer is a member at.
+    /// When that fails, the consumer moves on too. Both must be clients of the same cluster.
+    pub fn share_coordinators(&self, consumer: &Consumer) {
+        self.shared.cluster.share_coordinators(consumer.cluster());
     }
 
     /// An admin client over the same connections.

@@ -81,7 +81,6 @@ pub(super) struct Transactions {
     adds_partitions: AtomicBool,
     /// What was announced in this transaction.
     announced: Mutex<BTreeSet<(Arc<str>, i32)>>,
-    coordinator: Mutex<Option<i32>>,
     /// Calls take turns.
     turn: tokio::sync::Mutex<()>,
 }
@@ -93,7 +92,6 @@ impl Transactions {
             timeout_ms,
             adds_partitions: AtomicBool::new(false),
             announced: Mutex::default(),
-            coordinator: Mutex::default(),
             turn: tokio::sync::Mutex::default(),
         }
     }
@@ -322,16 +320,8 @@ impl Shared {
     ) -> Result<R::Response<'static>, TransactionError> {
         let transactions = self.transactions()?;
         let deadline = Instant::now() + Duration::from_millis(self.config.max_block_ms);
-        let asked = self.cluster.retrying(deadline, CallError::is_retriable, || async {
-            let known = *transactions.coordinator.lock();
-            let attempt = self.ask_once(request, known, version_max, &check).await;
-            let moved =
-                |error: &CallError| !matches!(error, CallError::Refused(ErrorCode::CONCURRENT_TRANSACTIONS));
-            if attempt.as_ref().is_err_and(moved) {
-                *transactions.coordinator.lock() = None;
-            }
-            attempt
-        });
+        let attempt = || self.ask_once(request, transactions.id(), version_max, &check);
+        let asked = self.cluster.retrying(deadline, CallError::is_retriable, attempt);
         let asked = asked.await.map_err(TransactionError::from);
         if matches!(asked, Err(TransactionError::Fenced)) {
             self.set_phase(Phase::Fenced);
@@ -342,26 +332,18 @@ impl Shared {
     async fn ask_once<R: Request>(
         &self,
         request: &R,
-        known: Option<i32>,
+        id: &str,
         version_max: i16,
         check: impl Fn(&R::Response<'static>) -> ErrorCode,
     ) -> Result<R::Response<'static>, CallError> {
-        let transactions = self.transactions.as_ref().map(|it| (it, it.id()));
-        let Some((transactions, id)) = transactions else {
-            return Err(CallError::Refused(ErrorCode::INVALID_REQUEST));
-        };
-        let node = match known {
-            Some(node) => node,
-            None => {
-                let found = self.cluster.coordinator_of(CoordinatorType::Transaction, id).await;
-                found.map_err(CallError::Request)?
-            }
-        };
-        *transactions.coordinator.lock() = Some(node);
-        let connection = self.cluster.coordinator(node).await.map_err(|e| CallError::Request(e.into()))?;
+        let coordinator = self.cluster.coordinator(CoordinatorType::Transaction, id).await;
+        let coordinator = coordinator.map_err(CallError::Request)?;
+        let connection = coordinator.connection().await.map_err(CallError::Request)?;
         let version = connection.version_of(R::KEY).map_err(CallError::Request)?.min(version_max);
         let response = connection.call_version(request, version).await.map_err(CallError::Request)?;
-        check(&response).check().map_err(CallError::Refused)?;
+        let code = check(&response);
+        coordinator.answered(code);
+        code.check().map_err(CallError::Refused)?;
         Ok(response)
     }
 
@@ -531,9 +513,9 @@ impl Shared {
         request: &TxnOffsetCommitRequest<'_>,
         group: &GroupMetadata,
     ) -> Result<(), CallError> {
-        let found = self.cluster.coordinator_of(CoordinatorType::Group, &group.group_id).await;
-        let node = found.map_err(CallError::Request)?;
-        let connection = self.cluster.coordinator(node).await.map_err(|e| CallError::Request(e.into()))?;
+        let coordinator =
+            self.cluster.group_coordinator(&group.group_id).await.map_err(CallError::Request)?;
+        let connection = coordinator.connection().await.map_err(CallError::Request)?;
         let ids_known = request.topics.iter().all(|topic| !topic.topic_id.is_zero());
         let version_max = match (transactions.adds_partitions(), ids_known) {
             (false, _) => TXN_OFFSET_COMMIT_ANNOUNCED_MAX,
@@ -544,6 +526,8 @@ impl Shared {
         let response = connection.call_version(request, version.min(version_max)).await;
         let response = response.map_err(CallError::Request)?;
         let mut codes = response.topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code);
-        codes.find(|code| code.is_error()).map_or(Ok(()), |code| Err(CallError::Refused(code)))
+        let code = codes.find(|code| code.is_error()).unwrap_or(ErrorCode::NONE);
+        coordinator.answered(code);
+        code.check().map_err(CallError::Refused)
     }
 }

@@ -102,7 +102,7 @@ pub(crate) fn offset_fetch() -> Reply {
     Reply::answer(OffsetFetchResponse { groups: vec![group], ..Default::default() })
 }
 
-fn offset_commit(error_code: ErrorCode) -> Reply {
+pub(crate) fn offset_commit(error_code: ErrorCode) -> Reply {
     let partition = OffsetCommitResponsePartition { error_code, ..Default::default() };
     let topic =
         OffsetCommitResponseTopic { name: TOPIC.into(), topic_id: TOPIC_ID, partitions: vec![partition] };

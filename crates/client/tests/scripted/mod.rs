@@ -2,6 +2,7 @@
 
 mod consuming;
 mod controlling;
+mod deposed;
 mod fake_broker;
 mod flaky;
 mod grouping;

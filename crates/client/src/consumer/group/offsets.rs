@@ -13,7 +13,7 @@ use klamm_protocol::messages::offset_fetch_request::{
 use klamm_protocol::messages::{OffsetCommitRequest, OffsetFetchRequest, OffsetFetchResponse};
 use klamm_protocol::{ApiKey, ErrorCode, Uuid};
 
-use crate::cluster::{Cluster, Metadata};
+use crate::cluster::{Cluster, Coordinator, Metadata};
 use crate::connection::Connection;
 use crate::topic_partition::by_topic;
 use crate::{RequestError, TopicPartition};
@@ -90,6 +90,11 @@ impl Committer {
     pub(crate) fn none() -> Self {
         Self { member_id: String::new(), instance_id: None, generation: -1, losses: 0 }
     }
+
+    pub(crate) fn of(member: &GroupMetadata) -> Self {
+        let GroupMetadata { generation, member_id, instance_id, .. } = member.clone();
+        Self { member_id, instance_id, generation, losses: 0 }
+    }
 }
 
 /// Since version 10 both requests name topics by their id.
@@ -117,20 +122,24 @@ fn topic_name(metadata: &Metadata, name: &str, id: Uuid) -> Option<Arc<str>> {
 }
 
 /// Fetches committed offsets; of all partitions that have one if none are named. Waits out open transactions
-/// (KIP-447) by answering UNSTABLE_OFFSET_COMMIT, which is retriable.
+/// (KIP-447) by answering UNSTABLE_OFFSET_COMMIT, which is retriable. A member of the classic
+/// protocol has no epoch, and asks as nobody.
 pub(crate) async fn fetch(
     cluster: &Cluster,
-    connection: &Connection,
     group: &str,
     member: Option<&Committer>,
     partitions: Option<&[TopicPartition]>,
 ) -> Result<BTreeMap<TopicPartition, GroupOffset>, OffsetsError> {
+    let coordinator = cluster.group_coordinator(group).await?;
+    let connection = coordinator.side_connection().await?;
     let metadata = cluster.metadata();
     let known = partitions.is_some_and(|partitions| ids_known(&metadata, partitions.iter()));
-    let version = version(connection, ApiKey::OffsetFetch, known)?;
+    let version = version(&connection, ApiKey::OffsetFetch, known)?;
     let request = fetch_request(&metadata, version, group, member, partitions);
     let response = connection.call_version(&request, version).await?;
-    committed(&metadata, response)
+    let offsets = committed(&metadata, response);
+    coordinator.answered(offsets.as_ref().err().copied().unwrap_or(ErrorCode::NONE));
+    offsets.map_err(OffsetsError::Refused)
 }
 
 fn fetch_request<'r>(
@@ -165,8 +174,7 @@ fn fetch_request<'r>(
     let asked = OffsetFetchRequestGroup {
         group_id: group.into(),
         member_id: member.map(|member| member.member_id.as_str().into()),
-        // The classic protocol has no member epoch.
-        member_epoch: -1,
+        member_epoch: member.map_or(-1, |member| member.generation),
         topics: topics.map(|topics| topics.into_iter().map(topic).collect()),
     };
     OffsetFetchRequest { groups: vec![asked], require_stable: true, ..OffsetFetchRequest::default() }
@@ -175,24 +183,24 @@ fn fetch_request<'r>(
 fn committed(
     metadata: &Metadata,
     response: OffsetFetchResponse<'static>,
-) -> Result<BTreeMap<TopicPartition, GroupOffset>, OffsetsError> {
-    response.error_code.check().map_err(OffsetsError::Refused)?;
+) -> Result<BTreeMap<TopicPartition, GroupOffset>, ErrorCode> {
+    response.error_code.check()?;
     let mut offsets = BTreeMap::new();
     for topic in response.topics {
         let name: Arc<str> = Arc::from(&*topic.name);
         for p in topic.partitions {
-            p.error_code.check().map_err(OffsetsError::Refused)?;
+            p.error_code.check()?;
             let offset = group_offset(p.committed_offset, p.committed_leader_epoch, p.metadata);
             let partition = TopicPartition { topic: Arc::clone(&name), partition: p.partition_index };
             offsets.extend(offset.map(|offset| (partition, offset)));
         }
     }
     for group in response.groups {
-        group.error_code.check().map_err(OffsetsError::Refused)?;
+        group.error_code.check()?;
         for topic in group.topics {
             let Some(name) = topic_name(metadata, &topic.name, topic.topic_id) else { continue };
             for p in topic.partitions {
-                p.error_code.check().map_err(OffsetsError::Refused)?;
+                p.error_code.check()?;
                 let offset = group_offset(p.committed_offset, p.committed_leader_epoch, p.metadata);
                 let partition = TopicPartition { topic: Arc::clone(&name), partition: p.partition_index };
                 offsets.extend(offset.map(|offset| (partition, offset)));
@@ -212,6 +220,7 @@ fn group_offset(offset: i64, leader_epoch: i32, metadata: Option<Cow<'_, str>>) 
 /// Commits offsets and returns each partition's answer.
 pub(crate) async fn commit(
     cluster: &Cluster,
+    coordinator: Coordinator<'_>,
     connection: &Connection,
     group: &str,
     committer: &Committer,
@@ -249,8 +258,7 @@ pub(crate) async fn commit(
     }
     // Most refusals concern the whole group and come with every partition.
     let all_refused = answers.iter().all(|(_, code)| code.is_error());
-    match answers.first() {
-        Some((_, code)) if all_refused && code.is_retriable() => Err(OffsetsError::Refused(*code)),
-        _ => Ok(answers),
-    }
+    let code = answers.first().filter(|_| all_refused).map_or(ErrorCode::NONE, |(_, code)| *code);
+    coordinator.answered(code);
+    if code.is_error() && code.is_retriable() { Err(OffsetsError::Refused(code)) } else { Ok(answers) }
 }

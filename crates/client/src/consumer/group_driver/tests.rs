@@ -26,7 +26,7 @@ impl Member {
     }
 
     fn handle(&mut self, event: GroupEvent) {
-        self.driver.handle(&self.consumer.shared, event, self.now);
+        self.driver.handle(event, self.now);
     }
 
     /// Goes through all that comes before the answer to SyncGroup is looked at.

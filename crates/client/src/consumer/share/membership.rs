@@ -42,7 +42,6 @@ struct State {
     epoch: i32,
     heartbeat_interval: Duration,
     assigned: BTreeSet<Place>,
-    coordinator: Option<i32>,
     error: Option<ErrorCode>,
 }
 
@@ -112,22 +111,16 @@ impl Membership {
             Ok(response) => self.heard(response, backoff),
             Err(error) => {
                 tracing::debug!(%error, "heartbeat failed");
-                self.state.lock().coordinator = None;
                 backoff
             }
         }
     }
 
     async fn heartbeat(&self) -> Result<ShareGroupHeartbeatResponse<'static>, RequestError> {
-        let known = self.state.lock().coordinator;
-        let node = match known {
-            Some(node) => node,
-            None => self.cluster.group_coordinator(&self.group).await?,
-        };
-        let connection = self.cluster.coordinator(node).await?;
+        let coordinator = self.cluster.group_coordinator(&self.group).await?;
+        let connection = coordinator.connection().await?;
         let request = {
             let mut state = self.state.lock();
-            state.coordinator = Some(node);
             let names = || state.topics.iter().map(|topic| topic.clone().into()).collect();
             let names = (state.epoch != LEAVE && !state.is_told).then(names);
             state.is_told = true;
@@ -140,8 +133,9 @@ impl Membership {
             }
         };
         let answered = connection.call(&request).await;
-        if answered.is_err() {
-            self.state.lock().is_told = false;
+        match &answered {
+            Ok(response) => coordinator.answered(response.error_code),
+            Err(_) => self.state.lock().is_told = false,
         }
         answered
     }
@@ -176,7 +170,6 @@ impl Membership {
                         backoff
                     }
                     code => {
-                        state.coordinator = None;
                         if !code.is_retriable() {
                             state.error = Some(code);
                         }

@@ -12,7 +12,6 @@ use crate::{Admin, AdminError, Refusal, RequestError};
 
 struct Heartbeats {
     link: Arc<Link>,
-    coordinator: Option<i32>,
     /// The coordinator sends an assignment only once, so after a lost answer the group is described.
     may_have_missed_tasks: bool,
     has_warned: bool,
@@ -20,14 +19,17 @@ struct Heartbeats {
 
 /// Runs until the member has left or is refused.
 pub(super) async fn run(link: Arc<Link>) {
-    let mut heartbeats = Heartbeats {
-        link: Arc::clone(&link),
-        coordinator: None,
-        may_have_missed_tasks: false,
-        has_warned: false,
-    };
+    let mut heartbeats =
+        Heartbeats { link: Arc::clone(&link), may_have_missed_tasks: false, has_warned: false };
     let mut backoff = link.cluster.retry_backoff();
     while link.membership.lock().leaving.is_none() {
+        if link.membership.lock().must_leave {
+            match heartbeats.leave().await {
+                true => link.membership.lock().must_leave = false,
+                false => tokio::time::sleep(backoff.next()).await,
+            }
+            continue;
+        }
         if link.membership.lock().is_fenced {
             link.wake.notified().await;
             continue;
@@ -59,7 +61,6 @@ impl Heartbeats {
                 "a stream thread is stuck for max.poll.interval.ms; it leaves its group"
             );
             self.link.membership.lock().fence();
-            self.leave().await;
             return Ok(Duration::ZERO);
         }
         let answer = self.call().await?;
@@ -78,16 +79,15 @@ impl Heartbeats {
         Ok(Duration::from_millis(pause_ms))
     }
 
-    async fn call(&mut self) -> Result<StreamsGroupHeartbeatResponse<'static>, RequestError> {
+    async fn call(&self) -> Result<StreamsGroupHeartbeatResponse<'static>, RequestError> {
         let Link { cluster, profile, membership, .. } = &*self.link;
-        let node = match self.coordinator {
-            Some(node) => node,
-            None => *self.coordinator.insert(cluster.group_coordinator(&profile.group_id).await?),
-        };
-        let connection = cluster.coordinator(node).await?;
+        let coordinator = cluster.group_coordinator(&profile.group_id).await?;
+        let connection = coordinator.connection().await?;
         let version = connection.version_of(ApiKey::StreamsGroupHeartbeat)?;
         let request = membership.lock().request(profile, version);
-        connection.call(&request).await
+        let response = connection.call(&request).await?;
+        coordinator.answered(response.error_code);
+        Ok(response)
     }
 
     async fn look_up_tasks(&self) -> Result<(), AdminError> {
@@ -97,6 +97,7 @@ impl Heartbeats {
         let mut membership = membership.lock();
         match member.filter(|member| Some(member.epoch) == membership.commit_epoch()) {
             Some(member) => membership.assign(member.tasks),
+            None if membership.must_leave => {}
             None => membership.fence(),
         }
         Ok(())
@@ -104,7 +105,7 @@ impl Heartbeats {
 
     /// Reacts to a failed heartbeat. Returns whether another one may succeed.
     fn survives(&mut self, error: &AdminError) -> bool {
-        (self.coordinator, self.may_have_missed_tasks) = (None, true);
+        self.may_have_missed_tasks = true;
         let mut membership = self.link.membership.lock();
         let is_passing = match error {
             AdminError::Request(error) => error.is_retriable(),
@@ -128,9 +129,14 @@ impl Heartbeats {
         is_passing
     }
 
-    async fn leave(&mut self) {
-        if let Err(error) = self.call().await {
-            tracing::debug!(%error, "could not leave the streams group; the session will time out");
+    /// Sends the heartbeat that leaves. Returns false if it is worth repeating.
+    async fn leave(&self) -> bool {
+        match self.call().await {
+            Ok(answer) => !(answer.error_code.is_error() && answer.error_code.is_retriable()),
+            Err(error) => {
+                tracing::debug!(%error, "could not leave the streams group");
+                !error.is_retriable()
+            }
         }
     }
 }

@@ -4,6 +4,9 @@
 //! - A task is reported as owned from the answer that assigns it until the owner has given it up, so
 //!   the coordinator never hands out a task that may still be running here.
 //! - A fenced member has no epoch until its owner rejoins, so work from before cannot be committed.
+//! - A fenced member joins again only after a coordinator has answered its leaving. Joining with a known
+//!   member id writes nothing, so a deposed coordinator would grant it, with an epoch that the true one still
+//!   accepts in commits. Leaving is a write, which only the true one completes, and it ends that epoch.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -86,6 +89,8 @@ pub(super) struct Membership {
     news: Vec<StreamsNews>,
     pause_ms: u64,
     pub(super) is_fenced: bool,
+    /// Set from a fence until a coordinator has answered the heartbeat with which the member leaves.
+    pub(super) must_leave: bool,
     pub(super) polled_at_ms: i64,
     pub(super) task_offsets: BTreeMap<StreamsTask, i64>,
     /// Set when the owner leaves; true if the whole application is to stop.
@@ -128,7 +133,7 @@ impl Membership {
 
     pub(super) fn fence(&mut self) {
         (self.epoch, self.assigned, self.owned) = (JOIN_EPOCH, None, StreamsTasks::default());
-        self.is_fenced = true;
+        (self.is_fenced, self.must_leave) = (true, true);
         self.news.retain(|news| !matches!(news, StreamsNews::Assigned(_)));
         self.tell(StreamsNews::Fenced);
     }
@@ -152,7 +157,7 @@ impl Membership {
             shutdown_application: self.leaving == Some(true),
             ..StreamsGroupHeartbeatRequest::default()
         };
-        if self.leaving.is_some() || self.is_fenced {
+        if self.leaving.is_some() || self.must_leave {
             request.member_epoch =
                 if profile.instance_id.is_some() { STATIC_LEAVE_EPOCH } else { LEAVE_EPOCH };
             return request;
@@ -174,6 +179,10 @@ impl Membership {
 
     /// Takes an answer without an error. Returns the pause before the next heartbeat in milliseconds.
     pub(super) fn heard(&mut self, answer: &StreamsGroupHeartbeatResponse<'_>) -> u64 {
+        if self.must_leave {
+            // The owner has resigned while the heartbeat was under way.
+            return 0;
+        }
         (self.epoch, self.endpoint_epoch) = (answer.member_epoch, answer.endpoint_information_epoch);
         let status = answer.status.iter().flatten();
         let status: Vec<_> = status
@@ -262,6 +271,8 @@ mod tests {
         assert_eq!(membership.commit_epoch(), None);
         assert!(matches!(membership.poll(0), Some(StreamsNews::Fenced)));
         membership.rejoin();
+        assert_eq!(membership.request(&StreamsProfile::default(), 1).member_epoch, LEAVE_EPOCH);
+        membership.must_leave = false;
         assert!(reported(&membership).is_empty());
         assert!(membership.request(&StreamsProfile::default(), 1).topology.is_some());
     }

@@ -17,11 +17,11 @@ use tokio::task::JoinHandle;
 use self::membership::Membership;
 pub use self::membership::{StreamsNews, StreamsStatus};
 pub use self::profile::{StreamsEndpoint, StreamsProfile, StreamsTask, StreamsTasks, Subtopology};
-use super::group::offsets::{self, Committer, OffsetsError};
-use super::{Consumer, GroupMetadata, StartAt};
+use super::group::offsets::{Committer, OffsetsError};
+use super::{Consumer, GroupMetadata, StartAt, commit};
 use crate::clock::now_ms;
 use crate::cluster::Cluster;
-use crate::{AdminError, GroupOffset, Refusal, RequestError, TopicPartition};
+use crate::{AdminError, GroupOffset, Refusal, TopicPartition};
 
 /// A member of a streams group. Dropping it ends its heartbeats without leaving the group.
 pub struct StreamsMember {
@@ -65,6 +65,12 @@ impl StreamsMember {
     /// Tells the coordinator that the owner has given up all tasks but these.
     pub fn acknowledge(&self, tasks: &StreamsTasks) {
         self.link.membership.lock().acknowledge(tasks);
+        self.link.wake.notify_one();
+    }
+
+    /// Gives up the membership, as after a commit that failed. [`StreamsNews::Fenced`] follows.
+    pub fn resign(&self) {
+        self.link.membership.lock().fence();
         self.link.wake.notify_one();
     }
 
@@ -137,13 +143,10 @@ impl Consumer {
         member: &GroupMetadata,
         offsets: &BTreeMap<TopicPartition, GroupOffset>,
     ) -> Result<(), AdminError> {
-        let GroupMetadata { group_id, generation, member_id, instance_id } = member.clone();
-        let committer = Committer { member_id, instance_id, generation, ..Committer::none() };
+        let (group_id, committer) = (&member.group_id, Committer::of(member));
         let cluster = &self.shared.cluster;
         let committed = cluster.retrying(cluster.api_deadline(), OffsetsError::is_retriable, || async {
-            let node = cluster.group_coordinator(&group_id).await?;
-            let connection = cluster.coordinator(node).await.map_err(RequestError::from)?;
-            let answers = offsets::commit(cluster, &connection, &group_id, &committer, offsets).await?;
+            let answers = commit::attempt(cluster, group_id, &committer, offsets).await?;
             answers.iter().try_for_each(|(_, code)| code.check()).map_err(OffsetsError::Refused)
         });
         committed.await.map_err(|error| match error {
