@@ -9,7 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use klamm_client::{
-    Admin, AdminError, ErrorCode, GroupOffset, IsolationLevel, OffsetSpec, Refusal, TopicPartition,
+    Admin, AdminError, ErrorCode, GroupMetadata, GroupOffset, IsolationLevel, OffsetSpec, Refusal,
+    TopicPartition,
 };
 
 use super::plan::{PartitionCounts, Plan};
@@ -23,6 +24,9 @@ pub(super) enum Role {
     Standby,
 }
 
+/// The offsets that a thread has committed last since it joined its group.
+pub(super) type OwnCommits = BTreeMap<TopicPartition, i64>;
+
 #[derive(Default)]
 pub(super) struct Lookup {
     pub tasks: BTreeMap<TaskId, Role>,
@@ -35,7 +39,7 @@ pub(super) struct Lookup {
 impl Lookup {
     pub(super) async fn run(
         admin: Admin,
-        group: String,
+        member: GroupMetadata,
         plan: Arc<Plan>,
         tasks: BTreeMap<TaskId, Role>,
     ) -> Result<Self, AdminError> {
@@ -59,7 +63,7 @@ impl Lookup {
             }
         }
         if !inputs.is_empty() {
-            lookup.committed = admin.list_group_offsets(&group, Some(&inputs)).await?;
+            lookup.committed = admin.list_group_offsets_as(&member, &inputs).await?;
         }
         if !changelogs.is_empty() {
             for (partition, end) in admin.list_offsets(&changelogs, IsolationLevel::ReadUncommitted).await? {
@@ -86,6 +90,16 @@ impl Lookup {
         }
         let idle = self.tasks.keys().find(|task| plan.inputs(**task, &self.counts).is_empty());
         idle.map_or(Ok(()), |task| Err(unknown(format!("the input of task {task}"))))
+    }
+
+    /// Returns a partition whose offset is below the thread's own last commit, and that commit.
+    pub(super) fn behind(&self, plan: &Plan, own: &OwnCommits) -> Option<(TopicPartition, i64)> {
+        let active = self.tasks.iter().filter(|(_, role)| **role == Role::Active);
+        active.flat_map(|(task, _)| plan.inputs(*task, &self.counts)).find_map(|partition| {
+            let offset = *own.get(&partition)?;
+            let found = self.committed.get(&partition);
+            found.is_none_or(|found| found.offset < offset).then_some((partition, offset))
+        })
     }
 
     /// Returns the partition that a store is restored from, and the offset up to which. An input topic

@@ -6,7 +6,9 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use klamm_client::{AdminError, AutoOffsetReset, ConsumeError, StartAt, StreamsTasks, TopicPartition};
+use klamm_client::{
+    AdminError, AutoOffsetReset, ConsumeError, StartAt, StreamsMember, StreamsTasks, TopicPartition,
+};
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::Instant;
 
@@ -75,9 +77,10 @@ impl StreamThread {
         };
         let tasks = assigned.iter().map(|(task, role)| (*task, *role));
         let tasks: BTreeMap<_, _> = tasks.filter(|(task, _)| needs_it(*task)).collect();
-        if is_due || (!tasks.is_empty() && since >= RETRY_PAUSE) {
-            let group = self.application.config.application_id.clone();
-            self.lookup.spawn(Lookup::run(self.consumer.admin(), group, self.plan.clone(), tasks));
+        if (is_due || (!tasks.is_empty() && since >= RETRY_PAUSE))
+            && let Some(member) = self.member.as_ref().and_then(StreamsMember::group_metadata)
+        {
+            self.lookup.spawn(Lookup::run(self.consumer.admin(), member, self.plan.clone(), tasks));
         }
         Ok(())
     }
@@ -95,6 +98,14 @@ impl StreamThread {
             }
             found => Rc::new(found?),
         };
+        if let Some((partition, offset)) = lookup.behind(&self.plan, &self.own_commits) {
+            tracing::warn!(
+                thread = self.name, %partition, offset, found = ?lookup.committed.get(&partition).map(|it| it.offset),
+                "the coordinator has an offset below this thread's last commit; joining the group again"
+            );
+            self.member.iter().for_each(StreamsMember::resign);
+            return Ok(());
+        }
         let Application { topology, config, dir, .. } = &*self.application;
         self.knows_topics = true;
         self.application.change(|board| board.counts = lookup.counts.clone());

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use klamm_client::StreamsMember;
+use klamm_client::{Consumer, StreamsMember};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::StreamThread;
@@ -19,10 +19,16 @@ use crate::runtime::sender::Sender;
 use crate::runtime::{State, StreamsError};
 use crate::state::{Compaction, StoreSlot};
 
-pub(super) fn new_sender(application: &Application, thread: usize) -> Result<Sender, StreamsError> {
+pub(super) fn new_sender(
+    application: &Application,
+    thread: usize,
+    consumer: &Consumer,
+) -> Result<Sender, StreamsError> {
     let transactional_id = format!("{}-{thread}", application.process_name());
     let config = application.config.producer(&application.thread_name(thread), &transactional_id)?;
-    Ok(Sender::new(application.environment.producer(config)?, application.config.is_exactly_once()))
+    let producer = application.environment.producer(config)?;
+    producer.share_coordinators(consumer);
+    Ok(Sender::new(producer, application.config.is_exactly_once()))
 }
 
 impl StreamThread {
@@ -60,7 +66,13 @@ impl StreamThread {
         if !offsets.is_empty() || self.active.values().any(|active| active.has_sent) {
             let member =
                 self.member.as_ref().and_then(StreamsMember::group_metadata).ok_or(StreamsError::Fenced)?;
-            self.sender.commit(&self.consumer, &member, &offsets).await?;
+            if let Err(error) = self.sender.commit(&self.consumer, &member, &offsets).await {
+                // The group may have gone on without this member, or the commit may count after all. Only a
+                // new membership proves that the next offsets come from a coordinator that knows.
+                self.member.iter().filter(|_| error.is_recoverable()).for_each(|member| member.resign());
+                return Err(error);
+            }
+            self.own_commits.extend(offsets.into_iter().map(|(partition, it)| (partition, it.offset)));
             self.active.values_mut().for_each(Active::note_committed);
             self.retry_pause = Duration::ZERO;
             self.totals.commits += 1;
@@ -95,7 +107,8 @@ impl StreamThread {
         self.totals.rollbacks += 1;
         self.drop_active_tasks();
         self.sender.abandon().await?;
-        let former = std::mem::replace(&mut self.sender, new_sender(&self.application, self.number)?);
+        let former =
+            std::mem::replace(&mut self.sender, new_sender(&self.application, self.number, &self.consumer)?);
         self.sender.produced = former.produced;
         Ok(())
     }

@@ -64,6 +64,8 @@ impl StreamThread {
                         thread = self.name,
                         "fenced from the group; discarding uncommitted work and rejoining"
                     );
+                    // An operator may reset the offsets of a group that has no members.
+                    self.own_commits.clear();
                     self.assigned = None;
                     self.roll_back().await?;
                     self.member.iter().for_each(StreamsMember::rejoin);
@@ -94,7 +96,9 @@ impl StreamThread {
         };
         // The member gets connections of its own, which the background runtime drives.
         let _entered = background.get().map(Handle::enter);
-        Ok(StreamsMember::join(&environment.consumer(config.consumer(&self.name, "main")?)?, profile))
+        let connections = environment.consumer(config.consumer(&self.name, "main")?)?;
+        connections.share_coordinators(&self.consumer);
+        Ok(StreamsMember::join(&connections, profile))
     }
 
     /// Returns how much of each task's state is on disk, so that the coordinator can prefer this instance.

@@ -6,6 +6,8 @@
 //! - Stores are saved only right after a commit, so their files hold nothing uncommitted.
 //! - After any doubt about a commit, all running tasks are dropped with their unsaved changes and
 //!   start again from the committed offsets.
+//! - Heartbeats, commits and look-ups go to one coordinator. After a failed commit the thread leaves its
+//!   group and joins again, and it starts no task below an offset that it has committed as this member.
 
 mod assignment;
 mod commit;
@@ -26,7 +28,7 @@ use super::StreamsError;
 use super::active::{Active, Input};
 use super::application::Application;
 use super::globals::Globals;
-use super::lookup::{Lookup, Role};
+use super::lookup::{Lookup, OwnCommits, Role};
 use super::metrics::Totals;
 use super::plan::Plan;
 use super::rates::Rates;
@@ -57,6 +59,7 @@ pub(super) struct StreamThread {
     obstacle: Option<(StreamsStatus, String, Instant)>,
     /// At most one; it is dropped when the assignment changes.
     lookup: JoinSet<Result<Lookup, AdminError>>,
+    own_commits: OwnCommits,
     /// At most one.
     purge: JoinSet<()>,
     last: Times,
@@ -92,13 +95,14 @@ impl StreamThread {
                 environment.consumer(config.consumer(&name, "restore")?)?,
                 config.clone(),
             ),
-            sender: commit::new_sender(&application, number)?,
+            sender: commit::new_sender(&application, number, &consumer)?,
             totals: Totals { started_at_ms: environment.now_ms(), ..Totals::default() },
             active: BTreeMap::new(),
             assigned: None,
             member: None,
             obstacle: None,
             lookup: JoinSet::new(),
+            own_commits: OwnCommits::new(),
             purge: JoinSet::new(),
             last: Times { commit: now, purge: now, housekeeping: now, report: None, lookup: None },
 
