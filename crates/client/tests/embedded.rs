@@ -205,3 +205,14 @@ async fn a_compacted_log_is_created_checked_and_read_from_where_it_stopped() {
     admin.create_topics(&[NewTopic::new("plain")], false).await.unwrap();
     assert!(matches!(admin.check_compacted("plain").await, Err(CompactedLogError::NotCompacted(_))));
 }
+
+#[tokio::test]
+async fn a_flush_reports_a_refused_record_whose_delivery_was_dropped() {
+    let broker = Broker::start_with(&[("message.max.bytes", "1000")]).unwrap();
+    let producer = producer(&broker, &[]);
+    drop(producer.send(ProducerRecord::new("t").value(&[0_u8; 2000])).await.unwrap());
+    producer.flush().await;
+    assert!(matches!(producer.try_flush().await, Err(DeliveryError::Refused { .. })));
+    drop(producer.send(ProducerRecord::new("t").value("small")).await.unwrap());
+    assert_eq!(producer.try_flush().await, Ok(()));
+}

@@ -140,6 +140,8 @@ pub(crate) struct Accumulator {
     /// Where a transactional producer is; `None` for others.
     phase: Option<Phase>,
     seed: u64,
+    /// The first failure of a batch since the producer took it last.
+    pub(crate) first_failure: Option<DeliveryError>,
     /// Returns the partition of a key among so many.
     pub(crate) partitioner: fn(&[u8], i32) -> i32,
 }
@@ -160,6 +162,7 @@ impl Accumulator {
             identity: None,
             phase: limits.transactional.then_some(Phase::Uninitialized),
             seed,
+            first_failure: None,
             partitioner: partition_for_key,
         }
     }
@@ -471,6 +474,9 @@ impl Accumulator {
         }
         self.fail_transaction(&error.to_string());
         self.release(batch);
+        if error != DeliveryError::Aborted {
+            self.first_failure.get_or_insert_with(|| error.clone());
+        }
         batch.fail(error);
     }
 

@@ -109,7 +109,12 @@ impl Batch {
             let Ok(Some(record)) = records.next_record() else { break };
             let headers: Vec<_> = record.headers.collect();
             let (timestamp, key, value) = (record.timestamp, record.key, record.value);
-            parts[usize::from(index >= at)].append(&NewRecord { timestamp, key, value, headers: &headers });
+            drop(parts[usize::from(index >= at)].append(&NewRecord {
+                timestamp,
+                key,
+                value,
+                headers: &headers,
+            }));
         }
         if parts[0].count + parts[1].count != self.count {
             return None;

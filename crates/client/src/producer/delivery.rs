@@ -2,6 +2,7 @@
 
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Waker};
 
@@ -77,6 +78,18 @@ pub(crate) struct BatchAck {
 pub(crate) struct BatchOutcome {
     state: OnceLock<Decided>,
     wakers: Mutex<Vec<Waker>>,
+    /// Whether a [`Delivery`] has returned the batch's failure.
+    is_failure_seen: AtomicBool,
+}
+
+impl Drop for BatchOutcome {
+    fn drop(&mut self) {
+        if let Some(error) = self.unseen_failure() {
+            tracing::warn!(
+                "records were not delivered, and the program has not awaited their Delivery: {error}"
+            );
+        }
+    }
 }
 
 /// What a batch has come to.
@@ -102,6 +115,12 @@ impl BatchOutcome {
         self.decide(Decided::Split { first, second, at });
     }
 
+    /// An abort is the program's own wish.
+    fn unseen_failure(&self) -> Option<&DeliveryError> {
+        let Decided::Settled(Err(error)) = self.state.get()? else { return None };
+        (*error != DeliveryError::Aborted && !self.is_failure_seen.load(Ordering::Relaxed)).then_some(error)
+    }
+
     fn decide(&self, state: Decided) {
         if self.state.set(state).is_ok() {
             let wakers = std::mem::take(&mut *self.wakers.lock());
@@ -125,6 +144,9 @@ impl BatchOutcome {
 }
 
 /// The future acknowledgement of one record. Dropping it does not recall the record.
+///
+/// A failure that no delivery of its batch has returned is logged as a warning.
+#[must_use = "the broker may still refuse the record: await this, or drop it and call `Producer::try_flush`"]
 #[derive(Debug, Clone)]
 pub struct Delivery {
     pub(crate) outcome: Arc<BatchOutcome>,
@@ -159,8 +181,10 @@ impl Delivery {
     /// The result, or none where the record's batch was split: then this waits for the part that holds it.
     fn follow(&mut self, state: &Decided) -> Option<Result<Delivered, DeliveryError>> {
         match state {
-            Decided::Settled(result) => {
-                return Some(result.as_ref().map(|ack| self.locate(ack)).map_err(Clone::clone));
+            Decided::Settled(Ok(ack)) => return Some(Ok(self.locate(ack))),
+            Decided::Settled(Err(error)) => {
+                self.outcome.is_failure_seen.store(true, Ordering::Relaxed);
+                return Some(Err(error.clone()));
             }
             Decided::Split { first, at, .. } if self.index < *at => self.outcome = Arc::clone(first),
             Decided::Split { second, at, .. } => {
@@ -183,5 +207,20 @@ impl Future for Delivery {
                 return Poll::Ready(result);
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failure_is_unseen_until_a_delivery_of_its_part_has_returned_it() {
+        let (whole, parts) = (Arc::new(BatchOutcome::default()), [Arc::default(), Arc::default()]);
+        whole.split(1, parts.clone());
+        parts.iter().for_each(|part: &Arc<BatchOutcome>| part.complete(Err(DeliveryError::Closed)));
+        let second = Delivery { outcome: whole, partition: 0, index: 1, timestamp_ms: 0 };
+        assert_eq!(second.try_get(), Some(Err(DeliveryError::Closed)));
+        assert_eq!(parts.each_ref().map(|part| part.unseen_failure().is_some()), [true, false]);
     }
 }

@@ -212,7 +212,8 @@ impl Producer {
     }
 
     /// Accepts a record. Waits for the topic's metadata when it is new, and for room when `buffer.memory` is
-    /// used up. The future it returns tells what became of the record and need not be waited for.
+    /// used up. The record is not in the log yet: the [`Delivery`] tells what became of it, and
+    /// [`Producer::try_flush`] whether any record has failed.
     pub async fn send(&self, record: ProducerRecord<'_>) -> Result<Delivery, SendError> {
         // Without this a loop of sends on a single-threaded runtime would never let the sender run.
         tokio::task::consume_budget().await;
@@ -331,6 +332,13 @@ impl Producer {
     /// Waits until everything accepted before this call is acknowledged or given up.
     pub async fn flush(&self) {
         self.shared.flush().await;
+    }
+
+    /// Flushes, and returns the first failure of a record since the last call of this method on any clone.
+    /// Records that an abort of their transaction has dropped are no failure.
+    pub async fn try_flush(&self) -> Result<(), DeliveryError> {
+        self.flush().await;
+        self.shared.accumulator.lock().first_failure.take().map_or(Ok(()), Err)
     }
 
     /// Flushes. If this is the last clone, it also ends the producer and waits until its task has ended.

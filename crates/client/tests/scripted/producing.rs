@@ -196,7 +196,7 @@ async fn a_full_buffer_holds_the_sender_back() {
         FakeCluster::start(1, 1, |request| (request.key == ApiKey::Produce).then_some(Reply::Silence)).await;
     let producer = producer(&cluster, &[("buffer.memory", "1000"), ("max.block.ms", "20")]);
     let value = "v".repeat(600);
-    send(&producer, &value).await;
+    drop(send(&producer, &value).await);
     let record = ProducerRecord::new(TOPIC).partition(0).value(&value);
     let error = producer.send(record).await.expect_err("full").to_string();
     assert_eq!(error, "no room in buffer.memory for 20 ms: the brokers do not keep up");

@@ -61,7 +61,7 @@ impl Site {
         for number in 0..count {
             let (key, value) = (format!("k{}", number % 3), format!("Value-{number};"));
             let record = ProducerRecord::new("t").key(&key).value(&value).timestamp_ms(number);
-            self.producer.send(record.partition((number % 10 == 0).into())).await.unwrap();
+            drop(self.producer.send(record.partition((number % 10 == 0).into())).await.unwrap());
         }
         self.producer.flush().await;
     }

@@ -33,7 +33,7 @@ async fn producer(broker: &Broker, timeout_ms: &str) -> Producer {
 
 async fn begin_with(producer: &Producer, value: &str) {
     producer.begin_transaction().unwrap();
-    producer.send(ProducerRecord::new("output").value(value)).await.unwrap().await.unwrap();
+    drop(producer.send(ProducerRecord::new("output").value(value)).await.unwrap().await.unwrap());
 }
 
 /// Returns the first committed record of a topic.
@@ -74,7 +74,7 @@ fn a_producer_goes_on_after_its_transaction_timed_out() {
     in_time(async {
         let producer = producer(&broker, "1000").await;
         producer.begin_transaction().unwrap();
-        producer.send(ProducerRecord::new("output").value("late")).await.unwrap();
+        drop(producer.send(ProducerRecord::new("output").value("late")).await.unwrap());
         until_printed(&broker, &["transaction", "describe", "id"], "CompleteAbort").await;
         assert!(matches!(producer.commit_transaction().await, Err(TransactionError::MustAbort { .. })));
         producer.abort_transaction().await.unwrap();
@@ -90,7 +90,7 @@ fn an_operator_aborts_a_transaction_on_all_of_its_partitions() {
         in_time(async {
             let producer = producer(&broker, "600000").await;
             begin_with(&producer, "open").await;
-            producer.send(ProducerRecord::new("input").value("open")).await.unwrap().await.unwrap();
+            drop(producer.send(ProducerRecord::new("input").value("open")).await.unwrap().await.unwrap());
             assert!(broker.out(&["transaction", "list", "--state", "Ongoing"]).contains("\nid "));
             let hanging = broker.out(&["transaction", "find-hanging", "--longer-than-ms", "0"]);
             assert_eq!(hanging, "no transaction was left behind\n");

@@ -158,7 +158,9 @@ impl Cluster {
 
 async fn write(producer: &Producer, topic: &str, numbers: Range<i64>) {
     for number in numbers {
-        producer.send(ProducerRecord::new(topic).partition(0).value(&number.to_string())).await.unwrap();
+        drop(
+            producer.send(ProducerRecord::new(topic).partition(0).value(&number.to_string())).await.unwrap(),
+        );
     }
     producer.flush().await;
 }

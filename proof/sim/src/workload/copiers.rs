@@ -53,7 +53,7 @@ async fn copy_batch(
     producer.begin_transaction()?;
     let copy = ProducerRecord::new(OUTPUT).partition(from.partition).timestamp_ms(OLD_MS);
     for record in records {
-        producer.send(ProducerRecord { value: record?.value, ..copy }).await?;
+        drop(producer.send(ProducerRecord { value: record?.value, ..copy }).await?);
     }
     let leader_epoch = Some(records.header().partition_leader_epoch);
     let offsets =

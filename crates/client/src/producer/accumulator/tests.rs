@@ -65,13 +65,13 @@ fn sequence(batch: &Batch) -> (i16, i32) {
 #[test]
 fn a_batch_leaves_when_it_is_full_or_has_lingered() {
     let mut accumulator = accumulator(LIMITS);
-    send(&mut accumulator, 0, 10, 0);
+    drop(send(&mut accumulator, 0, 10, 0));
     let waiting = accumulator.drain(9, |_, _| Some(1), |_| true);
     assert_eq!((waiting.by_node.len(), waiting.next_ms), (0, Some(10)));
     assert_eq!(drain(&mut accumulator, 10).len(), 1);
 
-    send(&mut accumulator, 1, 90, 20);
-    send(&mut accumulator, 1, 90, 20);
+    drop(send(&mut accumulator, 1, 90, 20));
+    drop(send(&mut accumulator, 1, 90, 20));
     let full = drain(&mut accumulator, 20);
     assert_eq!(full.iter().map(|batch| batch.count).collect::<Vec<_>>(), [1], "the second did not fit in");
 }
@@ -80,8 +80,8 @@ fn a_batch_leaves_when_it_is_full_or_has_lingered() {
 fn one_batch_of_a_partition_a_request_and_no_more_than_a_request_holds() {
     let mut accumulator = accumulator(Limits { max_request_size: 400, ..LIMITS });
     for _ in 0..3 {
-        send(&mut accumulator, 0, 180, 0);
-        send(&mut accumulator, 1, 180, 0);
+        drop(send(&mut accumulator, 0, 180, 0));
+        drop(send(&mut accumulator, 1, 180, 0));
     }
     let partitions: Vec<i32> = drain(&mut accumulator, 0).iter().map(|batch| batch.partition).collect();
     assert_eq!(partitions.len(), 1, "two would exceed max.request.size");
@@ -92,7 +92,7 @@ fn one_batch_of_a_partition_a_request_and_no_more_than_a_request_holds() {
 #[test]
 fn nothing_is_handed_to_a_busy_node_or_without_a_leader() {
     let mut accumulator = accumulator(LIMITS);
-    send(&mut accumulator, 0, 10, 0);
+    drop(send(&mut accumulator, 0, 10, 0));
     assert!(accumulator.drain(10, |_, _| Some(1), |_| false).by_node.is_empty());
     let without = accumulator.drain(10, |_, _| None, |_| true);
     assert!(without.by_node.is_empty() && without.leader_unknown);
@@ -102,7 +102,7 @@ fn nothing_is_handed_to_a_busy_node_or_without_a_leader() {
 #[test]
 fn a_full_buffer_refuses_and_hurries() {
     let mut accumulator = accumulator(Limits { buffer_memory: 300, ..LIMITS });
-    send(&mut accumulator, 0, 150, 0);
+    drop(send(&mut accumulator, 0, 150, 0));
     let record = NewRecord { value: Some(&[0; 150]), ..NewRecord::default() };
     assert_eq!(accumulator.append("t", Some(0), &record, 0).err(), Some(AppendError::Full));
     let batch = drain(&mut accumulator, 0).remove(0);
@@ -241,13 +241,13 @@ fn a_batch_too_large_for_the_topic_goes_on_in_halves_with_the_same_numbers() {
 /// Three batches in flight of which nothing is heard; the first has waited longer, and is given up.
 fn the_first_given_up(accumulator: &mut Accumulator) {
     for at_ms in [0, 500, 500] {
-        send(accumulator, 0, 180, at_ms);
+        drop(send(accumulator, 0, 180, at_ms));
     }
     let batches = [(); 3].map(|()| drain(accumulator, 600).remove(0));
     for batch in batches {
         settle(accumulator, batch, lost(), 600);
     }
-    send(accumulator, 0, 180, 650);
+    drop(send(accumulator, 0, 180, 650));
     assert!(accumulator.drain(1_000, |_, _| None, |_| true).freed);
 }
 
@@ -288,7 +288,7 @@ fn an_error_about_the_first_batch_is_final() {
 #[test]
 fn a_forgotten_producer_starts_over_with_the_same_batch() {
     let mut accumulator = accumulator(LIMITS);
-    send(&mut accumulator, 0, 1, 0);
+    drop(send(&mut accumulator, 0, 1, 0));
     let batch = drain(&mut accumulator, 10).remove(0);
     let answer = refused(ErrorCode::UNKNOWN_PRODUCER_ID);
     assert_eq!(settle(&mut accumulator, batch, answer, 10), Settled::Retried);
@@ -308,7 +308,7 @@ fn what_takes_too_long_is_given_up() {
     assert_eq!(error.as_deref(), Some("t-0: not acknowledged within 1000 ms, last answer: cut"));
 
     let mut once = self::accumulator(Limits { retries: 0, idempotent: false, ..LIMITS });
-    send(&mut once, 0, 1, 0);
+    drop(send(&mut once, 0, 1, 0));
     let batch = drain(&mut once, 10).remove(0);
     assert_eq!(settle(&mut once, batch, lost(), 10), Settled::GivenUp);
 }
@@ -316,9 +316,9 @@ fn what_takes_too_long_is_given_up() {
 #[test]
 fn a_flush_waits_for_what_was_there() {
     let mut accumulator = accumulator(LIMITS);
-    send(&mut accumulator, 0, 1, 0);
+    drop(send(&mut accumulator, 0, 1, 0));
     let mark = accumulator.begin_flush();
-    send(&mut accumulator, 0, 1, 0);
+    drop(send(&mut accumulator, 0, 1, 0));
     let mut batches = drain(&mut accumulator, 0);
     assert_eq!(batches.len(), 1, "without lingering, and without what came later");
     assert!(!accumulator.is_flushed(mark));
@@ -337,14 +337,14 @@ fn without_an_identity_nothing_idempotent_leaves() {
     let error = delivery.try_get().and_then(Result::err).map(|error| error.to_string());
     assert_eq!(error.as_deref(), Some("no producer id: denied"));
     accumulator.set_identity(ProducerIdentity { id: 1, epoch: 0 });
-    send(&mut accumulator, 0, 1, 20);
+    drop(send(&mut accumulator, 0, 1, 20));
     assert_eq!(drain(&mut accumulator, 30).iter().map(sequence).collect::<Vec<_>>(), [(0, 0)]);
 }
 
 #[test]
 fn a_sealed_batch_carries_its_numbers() {
     let mut accumulator = accumulator(LIMITS);
-    send(&mut accumulator, 0, 1, 0);
+    drop(send(&mut accumulator, 0, 1, 0));
     let mut batch = drain(&mut accumulator, 10).remove(0);
     batch.seal(klamm_records::Compression::Lz4.into(), false);
     let header = BatchHeader::parse(batch.bytes()).expect("a batch");
@@ -371,10 +371,10 @@ fn takes_records_of_many_topics() {
 fn a_transactional_producer_never_raises_its_own_epoch() {
     let mut accumulator = accumulator(Limits { transactional: true, ..LIMITS });
     accumulator.set_phase(Phase::Open { is_used: false });
-    send(&mut accumulator, 0, 10, 0);
+    drop(send(&mut accumulator, 0, 10, 0));
     let first = drain(&mut accumulator, 10).remove(0);
     assert_eq!(settle(&mut accumulator, first, lost(), 20), Settled::Retried);
-    send(&mut accumulator, 0, 10, 900);
+    drop(send(&mut accumulator, 0, 10, 900));
     assert!(drain(&mut accumulator, 1_000).is_empty(), "the first batch has expired");
     assert!(matches!(accumulator.phase(), Some(Phase::Failed { .. })));
 }

@@ -71,7 +71,7 @@ impl ClientLoad {
         let mut seconds = Vec::with_capacity(self.count);
         for key in 0..self.count as u64 {
             let began = Instant::now();
-            producer.send(record.key(&key.to_be_bytes())).await?;
+            drop(producer.send(record.key(&key.to_be_bytes())).await?);
             self.receive(&consumer).await?;
             seconds.push(began.elapsed().as_secs_f64());
         }

@@ -62,9 +62,9 @@ impl Topics {
         wait(&self.runtime, async {
             for (key, value, time) in records {
                 let record = ProducerRecord::new(&topic).key(&key).value(&value);
-                self.producer.send(record.timestamp_ms((self.first_time_ms + time) as i64)).await?;
+                drop(self.producer.send(record.timestamp_ms((self.first_time_ms + time) as i64)).await?);
             }
-            self.producer.flush().await;
+            self.producer.try_flush().await?;
             Ok(())
         })
     }
