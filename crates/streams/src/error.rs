@@ -141,7 +141,7 @@ pub enum OperatorError {
     #[error("{0}")]
     Unstorable(String),
     /// The disk of a persistent store failed.
-    #[error("store failed: {0}; if its files are damaged, delete the task's folder to have it restored")]
+    #[error("store failed: {0}")]
     Storage(String),
 }
 

@@ -181,7 +181,14 @@ fn keep_process_id(file: &mut File, new_id: Uuid) -> std::io::Result<Uuid> {
 impl TaskStores {
     /// Saves the stores, whose changes must all be committed, and gives up their folder.
     pub(super) fn close(self) -> Result<(), TableError> {
-        self.slots.iter().try_for_each(|store| store.save(Compaction::Lazy))
+        self.slots.iter().try_for_each(|store| match store.save(Compaction::Lazy) {
+            Err(_) if store.damage().is_some() => Ok(()),
+            saved => saved,
+        })
+    }
+
+    pub(super) fn is_damaged(&self) -> bool {
+        self.slots.iter().any(|store| store.damage().is_some())
     }
 
     /// Deletes the stores with their files.
@@ -193,7 +200,7 @@ impl TaskStores {
 
 impl Drop for TaskStores {
     fn drop(&mut self) {
-        self.slots.clear();
+        self.slots.drain(..).for_each(|store| store.disown_damaged_files());
         let mut uses = self.dir.uses.lock();
         uses.claimed.remove(&self.task);
         uses.unused_since.insert(self.task, Instant::now());

@@ -3,7 +3,8 @@
 //!
 //! Tables are synced before the checkpoint is written. They may therefore hold later committed
 //! records, too, and restoring those again changes nothing. A store whose checkpoint is missing,
-//! damaged or of another topic is emptied and restored from the start.
+//! damaged or of another topic is emptied and restored from the start. So is one whose tables turn out
+//! to be damaged while it is open: its checkpoint is deleted.
 
 use std::collections::BTreeMap;
 
@@ -77,6 +78,7 @@ impl StoreSlot {
         {
             return Ok(());
         }
+        let folder = folder.of_store();
         let (topic_id, end) = changelog.unwrap_or(("", -1));
         let identity = format!("{topic_id}/{}", self.spec.layout());
         let found =
@@ -103,6 +105,20 @@ impl StoreSlot {
         self.sequence.set(checkpoint.sequence);
         self.home.replace(Some(Home { folder, checkpoint }));
         Ok(())
+    }
+
+    /// Returns the damage that a read has found in the store's files, if a changelog can mend it.
+    pub(crate) fn damage(&self) -> Option<TableError> {
+        self.home.borrow().as_ref().filter(|_| self.restored_from.is_some())?.folder.damage().cloned()
+    }
+
+    /// Deletes the checkpoint of a damaged store, so that its next owner restores it from the start.
+    pub(crate) fn disown_damaged_files(&self) {
+        if let Some(Home { folder, .. }) = self.home.borrow().as_ref().filter(|_| self.damage().is_some())
+            && let Err(error) = std::fs::remove_file(folder.path.join(FILE))
+        {
+            tracing::warn!(error = %folder.error(error), "could not delete the checkpoint of a damaged store");
+        }
     }
 
     /// Moves all changes to disk and writes a checkpoint. They must all be committed.

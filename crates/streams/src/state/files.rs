@@ -3,9 +3,10 @@
 //! The changelog is the journal. Rows arrive as sorted runs, each synced before the call returns, and
 //! runs are compacted on the caller's thread.
 
+use std::io::ErrorKind;
 use std::ops::Bound;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use lsm_tree::compaction::Leveled;
 use lsm_tree::config::PinningPolicy;
@@ -19,6 +20,8 @@ use crate::limits::{FILE_BYTES, OPEN_FILES_MAX, RUNS_WHILE_RESTORING_MAX};
 
 /// The tree takes no empty key, so every key gets this byte in front.
 const MARK: u8 = 0;
+/// The error of a sector that cannot be read, for which the standard library has no kind.
+const EIO: i32 = 5;
 
 /// A folder for stores. Its subfolders share its block cache and its open files.
 #[derive(Clone)]
@@ -26,12 +29,46 @@ pub(crate) struct Folder {
     pub path: PathBuf,
     cache: Arc<Cache>,
     descriptors: Arc<DescriptorTable>,
+    /// The first damage that was found in the files of a store, whose subfolders share it.
+    damage: Arc<OnceLock<TableError>>,
 }
 
 impl Folder {
     pub(crate) fn new(path: PathBuf, cache_bytes: u64) -> Self {
         let cache = Arc::new(Cache::with_capacity_bytes(cache_bytes));
-        Self { path, cache, descriptors: Arc::new(DescriptorTable::new(OPEN_FILES_MAX)) }
+        Self {
+            path,
+            cache,
+            descriptors: Arc::new(DescriptorTable::new(OPEN_FILES_MAX)),
+            damage: Arc::default(),
+        }
+    }
+
+    /// Returns the same folder as that of one store, with no damage known.
+    pub(super) fn of_store(self) -> Self {
+        Self { damage: Arc::default(), ..self }
+    }
+
+    pub(super) fn damage(&self) -> Option<&TableError> {
+        self.damage.get()
+    }
+
+    /// Notes an error of reading as damage, unless new files would meet it too, as they would a full disk.
+    fn unreadable(&self, error: lsm_tree::Error) -> TableError {
+        let is_damage = match &error {
+            lsm_tree::Error::Io(error) => {
+                matches!(
+                    error.kind(),
+                    ErrorKind::InvalidData | ErrorKind::UnexpectedEof | ErrorKind::NotFound
+                ) || error.raw_os_error() == Some(EIO)
+            }
+            _ => true,
+        };
+        let error = self.error(error);
+        if is_damage {
+            self.damage.get_or_init(|| error.clone());
+        }
+        error
     }
 
     pub(crate) fn join(&self, name: impl std::fmt::Display) -> Self {
@@ -41,7 +78,7 @@ impl Folder {
     /// Deletes the folder with all that is in it.
     pub(crate) fn remove(&self) -> Result<(), TableError> {
         match std::fs::remove_dir_all(&self.path) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(self.error(error)),
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(self.error(error)),
             _ => Ok(()),
         }
     }
@@ -109,7 +146,7 @@ impl Files {
     }
 
     pub(super) fn get(&self, key: &[u8]) -> Result<Option<Slice>, TableError> {
-        self.tree.get(marked(key), SeqNo::MAX).map_err(|error| self.folder.error(error))
+        self.tree.get(marked(key), SeqNo::MAX).map_err(|error| self.folder.unreadable(error))
     }
 
     pub(super) fn range(
@@ -120,7 +157,7 @@ impl Files {
         let rows = self.tree.range::<Vec<u8>, _>((from.map(marked), to.map(marked)), SeqNo::MAX, None);
         rows.map(|row| match row.into_inner() {
             Ok((key, value)) => Ok(SavedRow(key, value)),
-            Err(error) => Err(self.folder.error(error)),
+            Err(error) => Err(self.folder.unreadable(error)),
         })
     }
 
@@ -148,7 +185,7 @@ impl Files {
         let strategy = Arc::new(Leveled::default().with_table_target_size(FILE_BYTES));
         loop {
             let before = self.version.get();
-            self.tree.compact(strategy.clone(), SeqNo::MAX).map_err(|error| self.folder.error(error))?;
+            self.tree.compact(strategy.clone(), SeqNo::MAX).map_err(|error| self.folder.unreadable(error))?;
             if self.version.get() == before {
                 return Ok(());
             }

@@ -1,5 +1,6 @@
 //! Records, processors, threads and brokers that fail.
 
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, mpsc};
 use std::time::Duration;
@@ -134,4 +135,39 @@ async fn wrong_settings_and_topics_are_named_and_closing_does_not_wait_for_a_fro
         Err(StreamsError::CloseTimedOut(_))
     ));
     Ok(())
+}
+
+/// Changes a bit in the first data block of each saved run below the folder. Returns how many there are.
+fn damage_runs(folder: &Path) -> Outcome<usize> {
+    let mut count = 0;
+    for entry in std::fs::read_dir(folder)? {
+        let path = entry?.path();
+        if path.is_dir() {
+            count += damage_runs(&path)?;
+        } else if folder.ends_with("tables") {
+            let mut bytes = std::fs::read(&path)?;
+            bytes[40] ^= 1;
+            std::fs::write(&path, bytes)?;
+            count += 1;
+        }
+    }
+    Ok(count)
+}
+
+#[tokio::test]
+async fn a_store_with_a_damaged_block_is_restored_from_its_changelog() -> Outcome {
+    let stage = Stage::new().await?;
+    let config = || stage.config("one", &[EXACTLY_ONCE, NO_CACHE]);
+    let streams = Streams::start(counting(), config()).await?;
+    stage.send("in", &[("a", "", 1); 4]).await?;
+    stage.counts(4).await?;
+    streams.close().await?;
+    assert_eq!(damage_runs(&config().state_dir)?, 1);
+
+    let streams = Streams::start(counting(), config()).await?;
+    expect_exact_counts(&stage).await?;
+    // The store opened, so it was a read that found the damage.
+    eventually(async || (metric(&streams, "rollbacks-total") > 0.0).then_some(())).await;
+    assert_eq!(metric(&streams, "failed-stream-threads"), 0.0);
+    Ok(streams.close().await?)
 }

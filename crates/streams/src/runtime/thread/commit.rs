@@ -16,8 +16,8 @@ use crate::runtime::active::Active;
 use crate::runtime::application::Application;
 use crate::runtime::lookup::Role;
 use crate::runtime::sender::Sender;
-use crate::runtime::{State, StreamsError};
-use crate::state::{Compaction, StoreSlot};
+use crate::runtime::{RestoreStage, State, StreamsError};
+use crate::state::{Compaction, StoreSlot, TableError};
 
 pub(super) fn new_sender(
     application: &Application,
@@ -60,6 +60,8 @@ impl StreamThread {
     async fn commit(&mut self) -> Result<(), StreamsError> {
         let began = Instant::now();
         self.active.values_mut().try_for_each(|active| active.task.prepare_commit())?;
+        // A processor may have ignored a read that failed, and gone on with a wrong state.
+        self.damage().map_or(Ok(()), Err)?;
         self.sender.flush(&mut self.active).await?;
         let offsets: BTreeMap<_, _> =
             self.active.values().flat_map(|it| it.offsets(&self.consumer)).collect();
@@ -90,15 +92,34 @@ impl StreamThread {
 
     /// Rolls back after an error that this can cure, and returns all others.
     pub(super) async fn recover(&mut self, result: Result<(), StreamsError>) -> Result<(), StreamsError> {
-        match result {
-            Err(error) if error.is_recoverable() => {
-                tracing::warn!(thread = self.name, %error, "discarding uncommitted work; continuing from the last commit");
-                self.roll_back().await?;
-                self.retry_pause = (2 * self.retry_pause).clamp(RETRY_PAUSE, RETRY_PAUSE_MAX);
-                sleep(self.retry_pause).await;
-                Ok(())
+        match (self.damage(), result) {
+            // Whatever failed beside it either follows from the damage, or will fail again.
+            (Some(error), _) => {
+                tracing::warn!(thread = self.name, %error, "a store is damaged; restoring it from its changelog");
+                self.drop_damaged_followers();
             }
-            result => result,
+            (None, Err(error)) if error.is_recoverable() => {
+                tracing::warn!(thread = self.name, %error, "discarding uncommitted work; continuing from the last commit");
+            }
+            (None, result) => return result,
+        }
+        self.roll_back().await?;
+        self.retry_pause = (2 * self.retry_pause).clamp(RETRY_PAUSE, RETRY_PAUSE_MAX);
+        sleep(self.retry_pause).await;
+        Ok(())
+    }
+
+    fn damage(&self) -> Option<TableError> {
+        let active = self.active.values().map(|active| &active.stores);
+        let tasks = active.chain(self.restorer.followers.values().map(|follower| &follower.stores));
+        tasks.flat_map(|stores| &stores.slots).find_map(|store| store.damage())
+    }
+
+    /// The next look-up opens their stores anew.
+    fn drop_damaged_followers(&mut self) {
+        let damaged = self.restorer.followers.iter().filter(|(_, follower)| follower.stores.is_damaged());
+        for task in damaged.map(|(task, _)| *task).collect::<Vec<_>>() {
+            self.restorer.remove(task, RestoreStage::Suspended);
         }
     }
 
