@@ -1,8 +1,6 @@
 //! Kafka's predicates, which choose the records that a transform applies to.
 
-use regex::Regex;
-
-use crate::config::{Config, ConfigDef, Setting};
+use crate::config::{Config, ConfigDef, Pattern, Setting};
 use crate::transforms::patterns;
 use crate::{Error, Plugin, Predicate, PredicatePlugin, Record};
 
@@ -51,7 +49,7 @@ impl Predicate for RecordIsTombstone {
     }
 }
 
-struct TopicNameMatches(Regex);
+struct TopicNameMatches(Pattern);
 
 impl PredicatePlugin for TopicNameMatches {
     fn config() -> ConfigDef {
@@ -59,12 +57,12 @@ impl PredicatePlugin for TopicNameMatches {
     }
 
     fn new(config: &Config) -> Result<Self, Error> {
-        patterns::whole(&config.get::<String>("pattern")?).map(Self)
+        Ok(Self(Pattern::new(&config.get::<String>("pattern")?)?))
     }
 }
 
 impl Predicate for TopicNameMatches {
     fn test(&self, record: &Record) -> Result<bool, Error> {
-        Ok(self.0.is_match(&record.topic))
+        Ok(self.0.matches(&record.topic)?)
     }
 }

@@ -1,8 +1,8 @@
 //! Selects topics, groups and topic settings by lists of patterns.
 
+use klamm_config::pattern::{MatchError, Pattern};
 use klamm_connect::Error;
-use klamm_connect::config::{Config, whole_pattern};
-use regex::Regex;
+use klamm_connect::config::Config;
 
 /// Lets a name pass if it matches the list to include and not the list to exclude.
 #[derive(Debug, Clone)]
@@ -11,14 +11,6 @@ pub struct Filter {
     /// `None` includes everything.
     include: Option<Vec<Pattern>>,
     exclude: Vec<Pattern>,
-}
-
-#[derive(Debug, Clone)]
-struct Pattern {
-    text: String,
-    regex: Regex,
-    /// The leading `(?!…)`, which the regex engine does not have.
-    unless: Option<Regex>,
 }
 
 impl Filter {
@@ -33,13 +25,27 @@ impl Filter {
         self.refusal(name).is_none()
     }
 
-    /// Returns why the name does not pass.
+    /// Returns why the name does not pass. A name that a pattern cannot decide does not pass, and is logged.
     pub fn refusal(&self, name: &str) -> Option<String> {
-        if self.include.as_ref().is_some_and(|list| !list.iter().any(|it| it.matches(name))) {
-            return Some(format!("is not in the setting {}", self.setting));
+        self.judge(name).unwrap_or_else(|error| {
+            let reason = format!("cannot be checked against the setting {}: {error}", self.setting);
+            tracing::error!("{name:?} is not mirrored, because it {reason}");
+            Some(reason)
+        })
+    }
+
+    fn judge(&self, name: &str) -> Result<Option<String>, MatchError> {
+        if let Some(include) = &self.include
+            && !Pattern::any_matches(include, name)?
+        {
+            return Ok(Some(format!("is not in the setting {}", self.setting)));
         }
-        let pattern = self.exclude.iter().find(|it| it.matches(name))?;
-        Some(format!("matches `{}` of {}.exclude", pattern.text, self.setting))
+        for pattern in &self.exclude {
+            if pattern.matches(name)? {
+                return Ok(Some(format!("matches `{pattern}` of {}.exclude", self.setting)));
+            }
+        }
+        Ok(None)
     }
 }
 
@@ -52,22 +58,16 @@ fn patterns(config: &Config, setting: &str) -> Result<Option<Vec<Pattern>>, Erro
         .transpose()
 }
 
-impl Pattern {
-    fn new(text: &str) -> Result<Self, Error> {
-        let (unless, rest) = split_look_ahead(text).unzip();
-        Ok(Self { text: text.to_owned(), regex: whole_pattern(rest.unwrap_or(text))?, unless })
-    }
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-    fn matches(&self, name: &str) -> bool {
-        self.regex.is_match(name) && !self.unless.as_ref().is_some_and(|it| it.is_match(name))
+    #[test]
+    fn a_name_that_cannot_be_checked_is_refused_with_the_reason() {
+        let exclude =
+            [r"(?!shop)\w+-test|tmp", r"(a|aa)+\1(?=c)b"].map(|it| Pattern::new(it).unwrap()).into();
+        let filter = Filter { setting: "topics", include: None, exclude };
+        assert!(filter.allows("shop-test") && !filter.allows("cart-test") && !filter.allows("tmp"));
+        assert!(filter.refusal(&"a".repeat(60)).unwrap().contains("was given up"));
     }
-}
-
-/// Splits `(?!a)b`. A `|` in `b` could end the reach of the look-ahead, so such a pattern stays unsupported.
-fn split_look_ahead(text: &str) -> Option<(Regex, &str)> {
-    let inner = text.trim_start_matches('^').strip_prefix("(?!")?;
-    let split = |(end, _): (usize, &str)| {
-        Some((Regex::new(&format!("^(?:{})", &inner[..end])).ok()?, &inner[end + 1..]))
-    };
-    inner.match_indices(')').find_map(split).filter(|(_, rest)| !rest.contains('|'))
 }

@@ -52,6 +52,11 @@ impl Budget {
         self.depth -= 1;
     }
 
+    /// Ends the work, because a step of it reached a bound of its own.
+    pub(crate) fn exhaust(&mut self) {
+        self.is_spent = true;
+    }
+
     pub(crate) fn is_spent(&self) -> bool {
         self.is_spent
     }

@@ -5,10 +5,11 @@
 //! `$1` and `$2` into the format, requires the filter to match all of that, substitutes, and changes the
 //! case. All parts after the brackets are optional. The first rule that applies counts.
 
+use klamm_config::pattern::{MatchError, Pattern};
 use regex::Regex;
 use thiserror::Error;
 
-use crate::ssl_principal::{Case, built_in, replace};
+use crate::ssl_principal::{Case, built_in, with_literal_references};
 
 const RULE: &str = r"(?x) ^RULE: \[ (?<count>[0-9]) : (?<format>[^\]]*) \]
     (?: \( (?<filter>[^)]*) \) )?
@@ -27,9 +28,9 @@ pub struct KerberosRules {
 struct Rule {
     component_count: usize,
     format: String,
-    filter: Regex,
-    /// The pattern, its replacement, and how many matches are replaced.
-    substitution: Option<(Regex, String, usize)>,
+    filter: Pattern,
+    /// The pattern, its replacement, and whether every match is replaced.
+    substitution: Option<(Pattern, String, bool)>,
     case: Case,
 }
 
@@ -50,7 +51,7 @@ impl KerberosRules {
     }
 
     /// Returns the user name for `primary[/instance]@REALM`; `None` if no rule gives a name without `/` and
-    /// `@`.
+    /// `@`. A rule that fails gives `None` too, since a later rule could name another user.
     pub fn apply(&self, principal: &str) -> Option<String> {
         let (name, realm) = principal.split_once('@')?;
         let parts: Vec<_> = std::iter::once(realm).chain(name.split('/')).collect();
@@ -58,10 +59,10 @@ impl KerberosRules {
             return None;
         }
         let user = self.rules.iter().find_map(|rule| match rule {
-            None => (realm == self.default_realm).then(|| parts[1].to_owned()),
-            Some(rule) => rule.apply(&parts),
+            None => (realm == self.default_realm).then(|| Ok(parts[1].to_owned())),
+            Some(rule) => rule.apply(&parts).transpose(),
         });
-        user.filter(|user| !user.contains(['/', '@']))
+        user?.ok().filter(|user| !user.contains(['/', '@']))
     }
 }
 
@@ -69,26 +70,31 @@ impl Rule {
     fn parse(text: &str, grammar: &Regex) -> Option<Self> {
         let parts = grammar.captures(text)?;
         let part = |name| parts.name(name).map(|part| part.as_str());
-        let limit = if part("all").is_some() { usize::MAX } else { 1 };
-        let from = part("from").map(Regex::new).transpose().ok()?;
+        let from = part("from").map(Pattern::new).transpose().ok()?;
         let rule = Self {
             component_count: part("count")?.parse().ok()?,
             format: part("format")?.to_owned(),
-            filter: Regex::new(&format!(r"\A(?:{})\z", part("filter").unwrap_or(".*"))).ok()?,
-            substitution: from.zip(part("to")).map(|(from, to)| (from, to.to_owned(), limit)),
+            filter: Pattern::new(part("filter").unwrap_or(".*")).ok()?,
+            substitution: from.zip(part("to")).map(|(from, to)| {
+                let to = with_literal_references(to, &from);
+                (from, to, part("all").is_some())
+            }),
             case: Case::from_letter(part("case")),
         };
         rule.fill(&vec![""; rule.component_count + 1]).map(|_| rule)
     }
 
-    fn apply(&self, parts: &[&str]) -> Option<String> {
-        let text = self
-            .fill(parts)
-            .filter(|text| parts.len() == self.component_count + 1 && self.filter.is_match(text))?;
-        Some(self.case.apply(match &self.substitution {
-            Some((from, to, limit)) => replace(from, &text, to, *limit)?,
+    /// `None` if the rule does not apply.
+    fn apply(&self, parts: &[&str]) -> Result<Option<String>, MatchError> {
+        let text = match self.fill(parts) {
+            Some(text) if parts.len() == self.component_count + 1 && self.filter.matches(&text)? => text,
+            _ => return Ok(None),
+        };
+        Ok(Some(self.case.apply(match &self.substitution {
+            Some((from, to, true)) => from.replace_all(&text, to)?,
+            Some((from, to, false)) => from.replace_first(&text, to)?,
             None => text,
-        }))
+        })))
     }
 
     /// `None` if the format names a part that does not exist.
@@ -114,6 +120,8 @@ mod tests {
             "RULE:[2:$1-$2](app-.*)s/-/_/g/U",
             "RULE:[2:$1-$2](job-.*)s/-(.)/$1/",
             "RULE:[1:$1@$0](raw@.*)",
+            r"RULE:[1:$1](\Qa.b\E[\w-.]*)s/(?<=a)\.//",
+            "RULE:[1:$1](broken)s/b/$1/",
             "DEFAULT",
         ];
         let rules = KerberosRules::parse(&rules, "HOME.ORG").unwrap();
@@ -123,6 +131,8 @@ mod tests {
             ("job/a-b@ANY.ORG", Some("joba-b")),
             ("kafka/host@HOME.ORG", Some("kafka")),
             ("raw@HOME.ORG", None),
+            ("a.b-c@ANY.ORG", Some("ab-c")),
+            ("broken@HOME.ORG", None),
             ("alice@OTHER.ORG", None),
             ("alice\\@HOME.ORG@OTHER.ORG", None),
             ("a/b/c@HOME.ORG", None),

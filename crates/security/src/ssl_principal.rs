@@ -4,6 +4,7 @@
 //! `L` or `U` rewrites it. The first rule whose pattern matches the whole name counts; as in Kafka, the
 //! pattern is then replaced everywhere in it.
 
+use klamm_config::pattern::{MatchError, Pattern};
 use regex::{Captures, Regex};
 use thiserror::Error;
 
@@ -16,7 +17,7 @@ pub struct PrincipalRules(Vec<Rule>);
 #[derive(Clone, Debug)]
 enum Rule {
     Default,
-    Rewrite { whole: Regex, pattern: Regex, replacement: String, case: Case },
+    Rewrite { pattern: Pattern, replacement: String, case: Case },
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -43,6 +44,9 @@ pub enum MappingError {
     /// The matching rule's replacement names a group that its pattern does not have.
     #[error("the replacement '{0}' in ssl.principal.mapping.rules names a group that does not exist")]
     Replacement(String),
+    /// It is unknown whether a rule matches, so no later rule may name the user.
+    #[error("ssl.principal.mapping.rules: {0}")]
+    GivenUp(MatchError),
 }
 
 impl PrincipalRules {
@@ -58,14 +62,13 @@ impl PrincipalRules {
     /// The user name for a distinguished name.
     pub fn apply(&self, name: &str) -> Result<String, MappingError> {
         for rule in &self.0 {
-            match rule {
-                Rule::Default => return Ok(name.to_owned()),
-                Rule::Rewrite { whole, pattern, replacement, case } if whole.is_match(name) => {
-                    let text = replace(pattern, name, replacement, usize::MAX)
-                        .ok_or_else(|| MappingError::Replacement(replacement.clone()))?;
-                    return Ok(case.apply(text));
-                }
-                Rule::Rewrite { .. } => {}
+            let Rule::Rewrite { pattern, replacement, case } = rule else { return Ok(name.to_owned()) };
+            if pattern.matches(name).map_err(MappingError::GivenUp)? {
+                return match pattern.replace_all(name, replacement) {
+                    Ok(text) => Ok(case.apply(text)),
+                    Err(error @ MatchError::GivenUp { .. }) => Err(MappingError::GivenUp(error)),
+                    Err(_) => Err(MappingError::Replacement(replacement.clone())),
+                };
             }
         }
         Err(MappingError::NoRule(name.to_owned()))
@@ -105,70 +108,39 @@ impl Rule {
             return Ok(Some(Self::Default));
         }
         let (Some(pattern), Some(replacement)) = (parts.get(2), parts.get(3)) else { return Ok(None) };
-        let compile = |pattern: &str| Regex::new(pattern).map_err(|error| invalid(error.to_string()));
+        let pattern = Pattern::new(pattern.as_str()).map_err(|error| invalid(error.to_string()))?;
         let case = Case::from_letter(parts.get(4).map(|case| case.as_str()));
-        Ok(Some(Self::Rewrite {
-            whole: compile(&format!(r"\A(?:{})\z", pattern.as_str()))?,
-            pattern: compile(pattern.as_str())?,
-            replacement: replacement.as_str().to_owned(),
-            case,
-        }))
+        let replacement = with_literal_references(replacement.as_str(), &pattern);
+        Ok(Some(Self::Rewrite { pattern, replacement, case }))
     }
 }
 
-/// Replaces up to `limit` matches as Java does: an empty match may follow directly on another one. `None` if
-/// the replacement names a group that does not exist.
-pub(crate) fn replace(pattern: &Regex, text: &str, replacement: &str, mut limit: usize) -> Option<String> {
-    let (mut result, mut copied, mut from) = (String::new(), 0, 0);
-    while from <= text.len() && limit > 0 {
-        limit -= 1;
-        let Some(captures) = pattern.captures_at(text, from) else { break };
-        let (start, end) = captures.get(0).map(|whole| (whole.start(), whole.end()))?;
-        result.push_str(&text[copied..start]);
-        expand(&captures, replacement, &mut result)?;
-        copied = end;
-        let next = text[end..].chars().next().map_or(1, char::len_utf8);
-        from = if start == end { end + next } else { end };
-    }
-    result.push_str(&text[copied..]);
-    Some(result)
+/// Escapes references to groups that the pattern lacks. Kafka takes them as text, unless the pattern has no
+/// groups at all.
+pub(crate) fn with_literal_references(replacement: &str, pattern: &Pattern) -> String {
+    let count = pattern.group_count();
+    let escaped =
+        |found: &Captures<'_>| match found.get(1).and_then(|digit| digit.as_str().parse::<usize>().ok()) {
+            Some(number) if (1..number).contains(&count) => format!(r"\{}", &found[0]),
+            _ => found[0].to_owned(),
+        };
+    built_in(r"\\.|\$([0-9])").replace_all(replacement, escaped).into_owned()
 }
 
-/// Writes the replacement: `$1` and `${name}` are groups, a backslash takes the next character as it is.
-fn expand(captures: &Captures<'_>, replacement: &str, result: &mut String) -> Option<()> {
-    let mut rest = replacement.chars();
-    while let Some(c) = rest.next() {
-        match c {
-            '\\' => result.push(rest.next()?),
-            '$' => rest = expand_group(captures, rest.as_str(), result)?.chars(),
-            c => result.push(c),
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn patterns_are_in_the_dialect_of_java() {
+        let user = |pattern: &str, name| {
+            PrincipalRules::parse(&format!("RULE:{pattern}/$1/,DEFAULT")).unwrap().apply(name)
+        };
+        for pattern in [r"^CN=([\w-.]+),.*$", r"CN=(?!admin)(\p{Alnum}++).*", r"CN=(.*?),OU=\QSales\E"] {
+            assert_eq!(user(pattern, "CN=ann,OU=Sales").as_deref(), Ok("ann"), "{pattern}");
         }
+        assert_eq!(user(r"CN=(\w+)", "CN=änn").as_deref(), Ok("CN=änn"));
+        let long = format!("CN={}", "a".repeat(60));
+        assert!(matches!(user(r"CN=(a|aa)+\1(?=c)b", &long), Err(MappingError::GivenUp(_))));
     }
-    Some(())
-}
-
-/// Writes the group that `text` names, and returns what follows its name.
-fn expand_group<'t>(captures: &Captures<'_>, text: &'t str, result: &mut String) -> Option<&'t str> {
-    if let Some(name) = text.strip_prefix('{') {
-        let (name, rest) = name.split_once('}')?;
-        if name.starts_with(|c: char| c.is_ascii_digit()) {
-            return None;
-        }
-        result.push_str(captures.name(name)?.as_str());
-        return Some(rest);
-    }
-    // As many digits as name an existing group.
-    let digits = text.bytes().take_while(u8::is_ascii_digit).count();
-    let number = |count: &usize| text[..*count].parse::<usize>().ok();
-    let exists = |count: &usize| number(count).is_some_and(|number| number < captures.len());
-    let zero = text.starts_with('0').then_some(1);
-    let Some(count) = zero.or_else(|| (1..=digits).rev().find(exists)) else {
-        // Kafka takes such a reference as it stands, unless the pattern has no groups at all.
-        result.push('$');
-        return (captures.len() > 1 && digits > 0).then_some(text);
-    };
-    if let Some(group) = captures.get(number(&count)?) {
-        result.push_str(group.as_str());
-    }
-    Some(&text[count..])
 }

@@ -9,6 +9,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+pub use klamm_config::pattern::{MatchError, Pattern, PatternError};
+
 pub use self::def::{ConfigDef, Importance, Kind, Setting, Width};
 pub use self::parse::FromSetting;
 pub use self::secrets::{HIDDEN, Secrets, is_secret};

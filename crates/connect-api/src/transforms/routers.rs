@@ -1,10 +1,8 @@
 //! Transforms that decide where a record goes: `RegexRouter`, `TimestampRouter`, and `Filter`, which drops
 //! it.
 
-use regex::Regex;
-
 use super::patterns;
-use crate::config::{Config, ConfigDef, Importance, Setting};
+use crate::config::{Config, ConfigDef, Importance, Pattern, Setting};
 use crate::data::java_text::schema_text;
 use crate::data::{DateFormat, Value};
 use crate::{Error, Header, Record, Transform, TransformPlugin};
@@ -28,9 +26,7 @@ impl Transform for Filter {
 }
 
 pub(super) struct RegexRouter {
-    whole: Regex,
-    /// Kafka replaces the first match, which may be shorter than the whole name.
-    first: Regex,
+    pattern: Pattern,
     replacement: String,
 }
 
@@ -44,18 +40,15 @@ impl TransformPlugin for RegexRouter {
 
     fn new(config: &Config) -> Result<Self, Error> {
         let pattern: String = config.get("regex")?;
-        Ok(Self {
-            whole: patterns::whole(&pattern)?,
-            first: patterns::compile(&pattern)?,
-            replacement: config.get("replacement")?,
-        })
+        Ok(Self { pattern: Pattern::new(&pattern)?, replacement: config.get("replacement")? })
     }
 }
 
 impl Transform for RegexRouter {
     fn apply(&self, mut record: Record, _: Option<i64>) -> Result<Option<Record>, Error> {
-        if self.whole.is_match(&record.topic) {
-            record.topic = patterns::replace_first(&self.first, &record.topic, &self.replacement)?.into();
+        if self.pattern.matches(&record.topic)? {
+            // Kafka replaces the first match, which may be shorter than the whole name.
+            record.topic = self.pattern.replace_first(&record.topic, &self.replacement)?.into();
         }
         Ok(Some(record))
     }

@@ -9,13 +9,11 @@ use std::mem::take;
 use std::sync::Arc;
 
 use klamm_client::{ConsumeError, Consumer, Event, GroupOffset, StartAt, TopicPartition};
-use regex::Regex;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::sink_batch::SinkBatch;
 use super::{Run, TaskParts};
-use crate::config::Config;
-use crate::config::whole_pattern as whole;
+use crate::config::{Config, Pattern};
 use crate::limits::{IDLE_PUT_INTERVAL, TOPIC_DISCOVERY_INTERVAL};
 use crate::metrics::Counter;
 use crate::store::config_state::TargetState;
@@ -44,7 +42,7 @@ struct Sink<'a> {
 
 /// A subscription by `topics.regex`.
 struct Discovery {
-    pattern: Regex,
+    pattern: Pattern,
     topics: Vec<Arc<str>>,
     due: Instant,
 }
@@ -111,7 +109,7 @@ impl Sink<'_> {
                 .subscribe(config.get::<Vec<String>>("topics")?)
                 .context("Failed to subscribe");
         }
-        let pattern = whole(&pattern)?;
+        let pattern = Pattern::new(&pattern)?;
         self.discovery = Some(Discovery { pattern, topics: Vec::new(), due: Instant::now() });
         Ok(())
     }
@@ -123,8 +121,12 @@ impl Sink<'_> {
         let listed = timeout(IDLE_PUT_INTERVAL * 4, self.consumer.admin().list_topics(false)).await;
         discovery.due = Instant::now() + TOPIC_DISCOVERY_INTERVAL;
         let Ok(Ok(all)) = listed else { return Ok(()) };
-        let topics: Vec<_> =
-            all.iter().map(|it| Arc::clone(&it.name)).filter(|it| discovery.pattern.is_match(it)).collect();
+        let mut topics = Vec::new();
+        for topic in &all {
+            if discovery.pattern.matches(&topic.name)? {
+                topics.push(Arc::clone(&topic.name));
+            }
+        }
         if topics == discovery.topics {
             return Ok(());
         }

@@ -3,13 +3,11 @@
 use std::collections::HashSet;
 
 use klamm_client::{Admin, NewTopic};
-use regex::Regex;
 
 use super::Run;
 use crate::Error;
 use crate::clients::ensure_topic;
-use crate::config::Config;
-use crate::config::whole_pattern as whole;
+use crate::config::{Config, Pattern};
 
 pub(super) struct TopicCreation {
     admin: Admin,
@@ -19,8 +17,8 @@ pub(super) struct TopicCreation {
 }
 
 struct Group {
-    include: Regex,
-    exclude: Regex,
+    include: Pattern,
+    exclude: Pattern,
     template: NewTopic,
 }
 
@@ -60,17 +58,26 @@ impl TopicCreation {
         if self.ensured.contains(topic) {
             return Ok(());
         }
-        let group = self.groups.iter().find(|it| it.include.is_match(topic) && !it.exclude.is_match(topic));
-        let template = group.map_or(&self.default, |group| &group.template).clone();
+        let template = self.template_of(topic)?.clone();
         Box::pin(ensure_topic(&self.admin, NewTopic { name: topic.to_owned(), ..template })).await?;
         self.ensured.insert(topic.to_owned());
         Ok(())
     }
+
+    fn template_of(&self, topic: &str) -> Result<&NewTopic, Error> {
+        for group in &self.groups {
+            if group.include.matches(topic)? && !group.exclude.matches(topic)? {
+                return Ok(&group.template);
+            }
+        }
+        Ok(&self.default)
+    }
 }
 
-fn patterns(config: &Config, name: &str) -> Result<Regex, Error> {
+/// Kafka joins the items into one pattern, so a flag in one item also holds for those after it.
+fn patterns(config: &Config, name: &str) -> Result<Pattern, Error> {
     let any = config.get::<Option<Vec<String>>>(name)?.unwrap_or_default().join("|");
-    whole(&any).map_err(|problem| Error::invalid_value(name, &any, problem))
+    Pattern::new(&any).map_err(|problem| Error::invalid_value(name, &any, problem))
 }
 
 fn template(config: &Config, group: &str, default: &NewTopic) -> Result<NewTopic, Error> {

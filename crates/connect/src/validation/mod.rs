@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use self::findings::Findings;
 pub(crate) use self::findings::definition_json;
 use self::versions::VersionRange;
-use crate::config::{Settings, whole_pattern};
+use crate::config::{Pattern, Settings};
 use crate::herder::{Herder, Refusal};
 use crate::unstable::{PluginKind, PluginRole, SourceFactory, items};
 pub(crate) use crate::unstable::{definitions, versions};
@@ -195,12 +195,15 @@ impl<'a> Validation<'a> {
                 circle(format!("included in the list of topics ('topics=[{}]')", topics.join(", "))),
             );
         }
-        if let Some(pattern) = pattern.filter(|it| whole_pattern(it).is_ok_and(|regex| regex.is_match(queue)))
-        {
-            self.findings.error(
+        // A pattern that cannot be compiled is reported by its setting's own check.
+        let Some(pattern) = pattern.and_then(|it| Pattern::new(it).ok()) else { return };
+        match pattern.matches(queue) {
+            Ok(false) => {}
+            Ok(true) => self.findings.error(
                 "topics.regex",
                 circle(format!("matched by the regex for the topics ('topics.regex={pattern}')")),
-            );
+            ),
+            Err(error) => self.findings.error("topics.regex", error.to_string()),
         }
     }
 

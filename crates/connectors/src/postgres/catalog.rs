@@ -32,11 +32,9 @@ pub(super) fn qualified(schema: &str, table: &str) -> String {
 pub(super) async fn prepare_publication(connection: &mut Connection, capture: &Capture) -> Result<(), Error> {
     let name = escape_identifier(&capture.publication);
     let known = published_rows(connection, capture).await?;
-    let mut missing = if capture.manages_publication { connection.query(TABLES).await? } else { Vec::new() };
-    missing.retain(|row| {
-        capture.includes(row.text(0), row.text(1))
-            && known.iter().all(|known| known.0.get(..2) != row.0.get(..2))
-    });
+    let tables = if capture.manages_publication { connection.query(TABLES).await? } else { Vec::new() };
+    let mut missing = included(tables, capture)?;
+    missing.retain(|row| known.iter().all(|known| known.0.get(..2) != row.0.get(..2)));
     if let Some(row) = missing.iter().find(|row| row.text(2) != "t") {
         return Err(Error::new(format!(
             "the table {} has no primary key, so PostgreSQL would refuse its updates once it is published; add a key, \
@@ -76,9 +74,13 @@ async fn published_rows(connection: &mut Connection, capture: &Capture) -> Resul
          JOIN pg_class c ON relnamespace = n.oid AND relname = tablename WHERE pubname = {}",
         escape_literal(&capture.publication)
     );
-    let mut rows = connection.query(&query).await?;
-    rows.retain(|row| capture.includes(row.text(0), row.text(1)));
-    Ok(rows)
+    included(connection.query(&query).await?, capture)
+}
+
+/// Returns the rows of captured tables. A row begins with the schema and the table.
+fn included(rows: Vec<Row>, capture: &Capture) -> Result<Vec<Row>, Error> {
+    let kept = |row: Row| capture.includes(row.text(0), row.text(1)).map(|is_in| is_in.then_some(row));
+    rows.into_iter().filter_map(|row| kept(row).transpose()).collect()
 }
 
 /// Returns the captured tables with the columns that the stream will have.

@@ -17,10 +17,9 @@ mod stream;
 mod table;
 mod toast;
 
-use klamm_connect_api::config::{Config, ConfigDef, Setting};
+use klamm_connect_api::config::{Config, ConfigDef, Pattern, Setting};
 use klamm_connect_api::data::Map;
 use klamm_connect_api::{Context, Error, Outbox, Reader, SourceTaskContext};
-use regex::RegexSet;
 
 use self::connection::{Connection, Server};
 use self::stream::{Position, Stream};
@@ -31,9 +30,9 @@ pub(crate) struct Capture {
     slot: String,
     publication: String,
     manages_publication: bool,
-    included: RegexSet,
-    excluded: RegexSet,
-    excluded_columns: RegexSet,
+    included: Vec<Pattern>,
+    excluded: Vec<Pattern>,
+    excluded_columns: Vec<Pattern>,
     takes_snapshot: bool,
     sends_tombstones: bool,
     skipped_operations: Vec<String>,
@@ -103,9 +102,10 @@ impl Reader for Capture {
             )));
         }
         let patterns = |name: &str| {
-            let whole =
-                config.get::<Vec<String>>(name)?.into_iter().map(|pattern| format!("(?i)^(?:{pattern})$"));
-            RegexSet::new(whole).context(format!("{name} has an invalid regular expression"))
+            // Case and `\w` go by Unicode, so that a name with an accent is not left out, or left in, unnoticed.
+            let compile = |pattern: &String| Pattern::new(&format!("(?iU){pattern}"));
+            let compiled: Result<Vec<_>, _> = config.get::<Vec<String>>(name)?.iter().map(compile).collect();
+            compiled.context(format!("{name} has an invalid regular expression"))
         };
         Ok(Self {
             server: Server::new(config)?,
@@ -144,9 +144,10 @@ impl Capture {
         Map::from([("server", self.prefix.as_str().into())])
     }
 
-    fn includes(&self, schema: &str, table: &str) -> bool {
+    fn includes(&self, schema: &str, table: &str) -> Result<bool, Error> {
         let name = format!("{schema}.{table}");
-        (self.included.is_empty() || self.included.is_match(&name)) && !self.excluded.is_match(&name)
+        let is_included = self.included.is_empty() || Pattern::any_matches(&self.included, &name)?;
+        Ok(is_included && !Pattern::any_matches(&self.excluded, &name)?)
     }
 
     /// Begins the snapshot's transaction and returns the slot's position. A new slot starts exactly at that

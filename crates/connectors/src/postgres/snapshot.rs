@@ -62,7 +62,7 @@ impl Snapshot<'_> {
     async fn read(&mut self, published: Published, name: &str, last_key: Vec<String>) -> Result<(), Error> {
         self.connection.start(&select(&published, &last_key)).await?;
         let width = published.relation.columns.len();
-        let table = Table::new(published.relation, self.capture);
+        let table = Table::new(published.relation, self.capture)?;
         while let Some(row) = self.connection.next_row().await? {
             if self.batch.len() >= BATCH_RECORDS || self.batch_bytes >= BATCH_BYTES {
                 self.outbox.send(std::mem::take(&mut self.batch)).await?;

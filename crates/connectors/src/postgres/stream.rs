@@ -164,12 +164,12 @@ impl<'c> Stream<'c> {
     }
 
     async fn define(&mut self, mut relation: Relation) -> Result<(), Error> {
-        let is_captured = self.capture.includes(&relation.schema, &relation.name);
+        let is_captured = self.capture.includes(&relation.schema, &relation.name)?;
         if is_captured && relation.has_full_identity {
             let key = catalog::key(self.lookup.connection().await?, relation.id).await?;
             relation.columns.iter_mut().for_each(|column| column.is_key = key.contains(&column.name));
         }
-        self.tables.insert(relation.id, is_captured.then(|| Table::new(relation, self.capture)));
+        self.tables.insert(relation.id, is_captured.then(|| Table::new(relation, self.capture)).transpose()?);
         Ok(())
     }
 

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, LazyLock};
 
+use klamm_config::pattern::Pattern;
 use klamm_connect_api::data::{Schema, SchemaAndValue, Struct, Value};
 use klamm_connect_api::{Error, SourceRecord};
 
@@ -49,7 +50,7 @@ struct Projection {
 impl<'c> Table<'c> {
     /// All columns outside of the key are optional, since the log does not say which were `NOT NULL` at the
     /// time.
-    pub(super) fn new(relation: Relation, capture: &'c Capture) -> Self {
+    pub(super) fn new(relation: Relation, capture: &'c Capture) -> Result<Self, Error> {
         let name = format!("{}.{}", relation.schema, relation.name);
         let topic = topic_name(&format!("{}.{name}", capture.prefix));
         let named = |part| Schema::structure().named(format!("{topic}.{part}"));
@@ -67,7 +68,7 @@ impl<'c> Table<'c> {
             if column.is_key {
                 key = extended(key);
             }
-            if !capture.excluded_columns.is_match(&format!("{name}.{}", column.name)) {
+            if !Pattern::any_matches(&capture.excluded_columns, &format!("{name}.{}", column.name))? {
                 value = extended(value);
             }
         }
@@ -77,7 +78,7 @@ impl<'c> Table<'c> {
             .field("source", SOURCE.clone())
             .field("op", Schema::string())
             .field("ts_ms", Schema::int64().optional());
-        Self { capture, relation, topic: topic.into(), key, value, envelope }
+        Ok(Self { capture, relation, topic: topic.into(), key, value, envelope })
     }
 
     /// Returns the records of a change. A new key is a delete and a create, so that compaction drops the old

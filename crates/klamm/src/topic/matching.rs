@@ -3,7 +3,7 @@
 //! A topic's name never begins with `^`, so the two cannot be mixed up; kcat does the same.
 
 use klamm_client::Admin;
-use regex::Regex;
+use klamm_config::pattern::Pattern;
 
 use crate::failure::Failure;
 
@@ -36,10 +36,14 @@ fn expand(names: &[String], existing: &[&str]) -> Result<Vec<String>, Failure> {
 }
 
 fn matching(pattern: &str, existing: &[&str]) -> Result<Vec<String>, Failure> {
-    let regex = Regex::new(pattern)
+    let regex = Pattern::new(pattern)
         .map_err(|error| Failure::usage(format!("'{pattern}' is not a regular expression: {error}")))?;
-    let found: Vec<String> =
-        existing.iter().filter(|name| regex.is_match(name)).map(|name| (*name).to_owned()).collect();
+    let mut found = Vec::new();
+    for &name in existing {
+        if regex.is_found_in(name).map_err(|error| Failure::new(error.to_string()))? {
+            found.push(name.to_owned());
+        }
+    }
     match found.is_empty() {
         true => Err(Failure::new(format!("no topic matches {pattern}; klamm topic list shows the topics"))),
         false => Ok(found),
@@ -53,9 +57,10 @@ mod tests {
     #[test]
     fn patterns_stand_for_the_topics_that_match() {
         let existing = ["orders-de", "orders-fr", "payments"];
-        let table: [(&[&str], Option<&[&str]>); 5] = [
+        let table: [(&[&str], Option<&[&str]>); 6] = [
             (&["^orders-"], Some(&["orders-de", "orders-fr"])),
             (&["orders-fr", "^orders-.*$", "new"], Some(&["orders-fr", "orders-de", "new"])),
+            (&["^(?!orders-de)\\w+-"], Some(&["orders-fr"])),
             (&["orders"], Some(&["orders"])),
             (&["^nothing"], None),
             (&["^("], None),

@@ -11,7 +11,7 @@ fn mapping() {
             Ok(rules) => match rules.apply(name) {
                 Ok(principal) => format!("principal {principal}"),
                 Err(MappingError::NoRule(_)) => "no_rule".to_owned(),
-                Err(MappingError::Replacement(_)) => "error_on_use".to_owned(),
+                Err(MappingError::Replacement(_) | MappingError::GivenUp(_)) => "error_on_use".to_owned(),
             },
         };
         let errors = ["error_in_rules", "no_rule", "error_on_use"].into_iter();

@@ -8,7 +8,9 @@ use klamm_client::{NewTopic, StreamsTask, Subtopology, TopicPartition};
 use super::StreamsError;
 use crate::config::StreamsConfig;
 use crate::task::TaskId;
-use crate::topology::{NodeKind, OffsetReset, Topics, Topology, TopologyNode, hash_order, whole_name};
+use crate::topology::{
+    NodeKind, OffsetReset, Topics, Topology, TopologyNode, hash_order, matching, whole_name,
+};
 
 /// Partition counts by topic.
 pub(super) type PartitionCounts = BTreeMap<String, i32>;
@@ -40,7 +42,13 @@ impl Plan {
             configs: topic.settings,
             ..NewTopic::new(topic.name)
         });
-        let planner = Planner { topology, config, existing, internal: internal.collect() };
+        let mut matched = BTreeMap::new();
+        for (topics, _) in topology.sources() {
+            if let Topics::Pattern(pattern) = topics {
+                matched.insert(pattern.as_str(), matching(&whole_name(pattern)?, existing)?);
+            }
+        }
+        let planner = Planner { topology, config, matched, internal: internal.collect() };
         let mut parts = BTreeMap::new();
         for (id, members) in topology.subtopologies() {
             let part = planner.part(id, members);
@@ -87,7 +95,8 @@ impl Part {
 struct Planner<'p> {
     topology: &'p Topology,
     config: &'p StreamsConfig,
-    existing: &'p [String],
+    /// The existing topics that each pattern matches.
+    matched: BTreeMap<&'p str, Vec<&'p String>>,
     /// Sorted by name.
     internal: Vec<NewTopic>,
 }
@@ -143,13 +152,8 @@ impl Planner<'_> {
                 names.iter().map(|name| self.topology.full_topic(name, self.config)).collect()
             }
             NodeKind::Source { topics: Topics::Pattern(pattern), .. } => {
-                let pattern =
-                    whole_name(pattern).expect("the pattern was compiled when its source was added");
-                self.existing
-                    .iter()
-                    .filter(|it| pattern.is_match(it) && !self.is_internal(it))
-                    .cloned()
-                    .collect()
+                let matched = self.matched[pattern.as_str()].iter().copied();
+                matched.filter(|it| !self.is_internal(it)).cloned().collect()
             }
             _ => Vec::new(),
         }

@@ -17,7 +17,7 @@ use std::sync::Arc;
 pub use self::describe::TopologyDescription;
 use self::groups::Groups;
 pub(crate) use self::hash_order::hash_order;
-pub(crate) use self::processors::whole_name;
+pub(crate) use self::processors::{matching, whole_name};
 use crate::config::StreamsConfig;
 use crate::error::TopologyError;
 use crate::state::{StoreBuilder, StoreKind};

@@ -3,7 +3,7 @@
 use std::any::TypeId;
 use std::sync::Arc;
 
-use regex::Regex;
+use klamm_config::pattern::Pattern;
 
 use super::{GlobalStore, NodeKind, StoreEntry, Topics, Topology, TopologyNode, Types};
 use crate::dsl::{Consumed, Produced};
@@ -198,7 +198,7 @@ impl Topology {
                 (Topics::Pattern(pattern), Topics::Names(names))
                 | (Topics::Names(names), Topics::Pattern(pattern)) => {
                     let pattern = whole_name(pattern)?;
-                    names.iter().find(|name| pattern.is_match(name))
+                    matching(&pattern, names)?.first().copied()
                 }
                 (Topics::Pattern(_), Topics::Pattern(_)) => None,
             };
@@ -320,9 +320,16 @@ fn topic_name<K, V>(topic: &SinkTopic<K, V>) -> Option<String> {
     }
 }
 
-/// A pattern that has to match the whole name.
-pub(crate) fn whole_name(pattern: &str) -> Result<Regex, TopologyError> {
-    Regex::new(&format!("^(?:{pattern})$")).map_err(|error| TopologyError::InvalidArgument(error.to_string()))
+/// Compiles a pattern in Java's dialect, which has to match the whole name.
+pub(crate) fn whole_name(pattern: &str) -> Result<Pattern, TopologyError> {
+    Pattern::new(pattern).map_err(|error| TopologyError::InvalidArgument(error.to_string()))
+}
+
+/// Returns the names that a pattern matches.
+pub(crate) fn matching<'n>(pattern: &Pattern, names: &'n [String]) -> Result<Vec<&'n String>, TopologyError> {
+    let matched = |name: &'n String| pattern.matches(name).map(|matches| matches.then_some(name)).transpose();
+    let found: Result<_, _> = names.iter().filter_map(matched).collect();
+    found.map_err(|error| TopologyError::InvalidArgument(error.to_string()))
 }
 
 impl<K: 'static, V: 'static> Produced<K, V> {

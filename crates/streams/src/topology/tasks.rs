@@ -107,9 +107,10 @@ impl Topology {
                 let names: Vec<_> = names.iter().map(|name| self.full_topic(name, config)).collect();
                 Arc::new(move |topic| names.iter().any(|name| name == topic))
             }
-            // The pattern was compiled when the source was added, so it is valid.
+            // The pattern was compiled when the source was added, so it is valid. A task gets only topics
+            // that the plan has matched, and a match that is given up fails the plan.
             Topics::Pattern(pattern) => match whole_name(pattern) {
-                Ok(pattern) => Arc::new(move |topic| pattern.is_match(topic)),
+                Ok(pattern) => Arc::new(move |topic| pattern.matches(topic) == Ok(true)),
                 Err(_) => Arc::new(|_| false),
             },
         }

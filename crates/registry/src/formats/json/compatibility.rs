@@ -185,9 +185,12 @@ impl Comparison<'_> {
             let path = &format!("{path}/properties/{name}");
             match (reader.properties.get(name), writer.properties.get(name)) {
                 (Some(read), Some(written)) => _ = self.pair(*read, *written, path),
-                (None, _) => self.removed(reader.model_for(name), writer.properties[name], "PROPERTY", path),
+                (None, _) => {
+                    let model = reader.model_for(name, self.budget);
+                    self.removed(model, writer.properties[name], "PROPERTY", path);
+                }
                 (Some(read), None) => {
-                    let model = writer.model_for(name);
+                    let model = writer.model_for(name, self.budget);
                     let what = match (reader.required.contains(name), self.reader.nodes[*read].has_default) {
                         (true, false) => "REQUIRED_PROPERTY",
                         (true, true) => "REQUIRED_PROPERTY_WITH_DEFAULT",
@@ -356,9 +359,10 @@ impl Graph {
 
 impl Object {
     /// Returns the content model for an unlisted property. An object with patterns never counts as open.
-    fn model_for(&self, name: &str) -> Others {
-        match self.patterns_of(name).next() {
-            Some(id) => Others::Matching(id),
+    fn model_for(&self, name: &str, budget: &mut Budget) -> Others {
+        let found = self.patterns_of(name).inspect_err(|_| budget.exhaust()).unwrap_or_default();
+        match found.first() {
+            Some(id) => Others::Matching(*id),
             None if self.others == Others::Open && !self.patterns.is_empty() => Others::Closed,
             None => self.others,
         }

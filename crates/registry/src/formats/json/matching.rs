@@ -1,10 +1,11 @@
 //! Checks a value against a JSON Schema before it is serialized.
 //!
-//! `format`, `unevaluatedProperties`, `unevaluatedItems`, `$dynamicRef` and patterns that need backtracking
-//! are not checked.
+//! `format`, `unevaluatedProperties`, `unevaluatedItems`, `$dynamicRef` and patterns that cannot be
+//! compiled are not checked.
 
 use std::collections::HashSet;
 
+use klamm_config::pattern::MatchError;
 use serde_json::{Map, Value};
 
 use super::{Array, Combinator, Graph, Id, JsonSchema, Node, Object, Others, ROOT, Shape, is_multiple};
@@ -12,8 +13,11 @@ use crate::limits::Budget;
 
 impl JsonSchema {
     pub(crate) fn check(&self, value: &Value) -> Result<(), String> {
-        let mut matcher = Matcher { graph: self.graph.as_ref()?, budget: Budget::default() };
+        let mut matcher = Matcher { graph: self.graph.as_ref()?, budget: Budget::default(), given_up: None };
         let result = matcher.any(ROOT, value);
+        if let Some(error) = matcher.given_up {
+            return Err(error.to_string());
+        }
         ensure(!matcher.budget.is_spent(), "the value is too large or nested too deeply").and(result)
     }
 }
@@ -21,9 +25,16 @@ impl JsonSchema {
 struct Matcher<'a> {
     graph: &'a Graph,
     budget: Budget,
+    /// Kept apart from the result, since `not` and `oneOf` would take it for a value that does not match.
+    given_up: Option<MatchError>,
 }
 
 impl Matcher<'_> {
+    fn give_up(&mut self, error: MatchError) -> String {
+        self.budget.exhaust();
+        self.given_up.insert(error).to_string()
+    }
+
     fn any(&mut self, id: Id, value: &Value) -> Result<(), String> {
         ensure(self.budget.enter(), "")?;
         let result = self.node(&self.graph.nodes[id], value);
@@ -63,7 +74,8 @@ impl Matcher<'_> {
                 self.optional(*chosen, value)
             }
             (Shape::Text(pattern), Value::String(text)) => {
-                let matches = pattern.as_ref().and_then(|pattern| pattern.matches(text));
+                let matches = pattern.as_ref().map_or(Ok(None), |pattern| pattern.matches(text));
+                let matches = matches.map_err(|error| self.give_up(error))?;
                 ensure(matches != Some(false), "it does not match the pattern")?;
                 within_bounds(node, text.chars().count() as f64, &[])
             }
@@ -92,8 +104,8 @@ impl Matcher<'_> {
         }
         for (name, member) in members {
             self.optional(object.dependent_schemas.get(name).copied(), whole)?;
-            let listed: Vec<_> =
-                object.patterns_of(name).chain(object.properties.get(name).copied()).collect();
+            let mut listed = object.patterns_of(name).map_err(|error| self.give_up(error))?;
+            listed.extend(object.properties.get(name));
             let named = self.optional(object.names, &name.as_str().into());
             named
                 .and(self.member(&listed, object.others, member))
@@ -154,4 +166,23 @@ fn is_same(one: &Value, other: &Value) -> bool {
 
 fn ensure(holds: bool, otherwise: &str) -> Result<(), String> {
     if holds { Ok(()) } else { Err(otherwise.to_owned()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn patterns_are_in_the_dialect_of_java() {
+        let check = |schema: Value, text: &str| {
+            JsonSchema::parse(&schema.to_string(), &[]).unwrap().check(&text.into())
+        };
+        let name = json!({ "pattern": r"^(?!admin)[\w-.]+$" });
+        assert_eq!(check(name.clone(), "a-b.c"), Ok(()));
+        assert!(check(name.clone(), "admin").is_err() && check(name, "é").is_err());
+        let negated = json!({ "not": { "pattern": r"(a|aa)+\1(?=c)b" } });
+        assert!(check(negated, &"a".repeat(60)).unwrap_err().contains("was given up"));
+    }
 }

@@ -12,7 +12,7 @@ mod matching;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
 
-use regex::Regex;
+use klamm_config::pattern::{self, MatchError};
 use serde_json::Value;
 
 pub(crate) use self::compatibility::compare;
@@ -107,7 +107,7 @@ enum Others {
 
 struct Pattern {
     text: String,
-    compiled: OnceLock<Option<Regex>>,
+    compiled: OnceLock<Option<pattern::Pattern>>,
 }
 
 impl JsonSchema {
@@ -136,18 +136,22 @@ impl JsonSchema {
 }
 
 impl Pattern {
-    /// `None` for a pattern that needs backtracking, such as a lookahead.
-    fn matches(&self, text: &str) -> Option<bool> {
-        Some(self.compiled.get_or_init(|| Regex::new(&self.text).ok()).as_ref()?.is_match(text))
+    /// `None` for a pattern that cannot be compiled. Confluent reads patterns in Java's dialect.
+    fn matches(&self, text: &str) -> Result<Option<bool>, MatchError> {
+        let compiled = self.compiled.get_or_init(|| pattern::Pattern::new(&self.text).ok());
+        compiled.as_ref().map(|pattern| pattern.is_found_in(text)).transpose()
     }
 }
 
 impl Object {
-    fn patterns_of(&self, name: &str) -> impl Iterator<Item = Id> {
-        self.patterns
-            .iter()
-            .filter(move |(pattern, _)| pattern.matches(name) == Some(true))
-            .map(|(_, id)| *id)
+    fn patterns_of(&self, name: &str) -> Result<Vec<Id>, MatchError> {
+        let mut found = Vec::new();
+        for (pattern, id) in &self.patterns {
+            if pattern.matches(name)? == Some(true) {
+                found.push(*id);
+            }
+        }
+        Ok(found)
     }
 }
 
