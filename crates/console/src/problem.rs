@@ -100,6 +100,23 @@ impl From<AdminError> for Problem {
     }
 }
 
+impl From<klamm_operations::Error> for Problem {
+    fn from(error: klamm_operations::Error) -> Self {
+        use klamm_operations::Error;
+        match error {
+            Error::Admin(error) => error.into(),
+            Error::Refused(items) if !items.is_empty() => {
+                let (item, refusal) = &items[0];
+                Self::refused(refusal.code, format!("{item}: {refusal}"))
+            }
+            Error::NothingToShift(_) => {
+                Self::invalid(format!("{error}. Leave it out, or choose another target."))
+            }
+            _ => Self::invalid(error),
+        }
+    }
+}
+
 impl From<ConsumeError> for Problem {
     fn from(error: ConsumeError) -> Self {
         match error {

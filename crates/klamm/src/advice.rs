@@ -1,9 +1,28 @@
 //! Advice for the user when the cluster refuses a request or cannot be reached.
 
 use klamm_client::{AdminError, ConnectError, Outcomes, Refusal, RequestError};
+use klamm_operations::Error;
 use klamm_protocol::ErrorCode;
 
 use crate::failure::Failure;
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        let advice = match error {
+            Error::Admin(error) => return error.into(),
+            Error::Refused(items) => {
+                let refused = items.iter().map(|(item, refusal)| format!("{item}: {}", explain(refusal)));
+                return Failure::new(refused.collect::<Vec<_>>().join("; "));
+            }
+            Error::NoSuchBroker(_) => "; klamm cluster describe shows the brokers",
+            Error::NothingToShift(_) => "; leave it out with --topic, or use another target",
+            Error::PartOfTopic(_) => "; name the topic without partitions",
+            Error::Stopped { .. } => "; klamm partition reassign --status shows it, --cancel takes it back",
+            _ => "",
+        };
+        Failure::new(format!("{error}{advice}"))
+    }
+}
 
 impl From<AdminError> for Failure {
     fn from(error: AdminError) -> Self {

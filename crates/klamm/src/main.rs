@@ -1,8 +1,8 @@
 //! `klamm`: the broker and its tools in one binary.
 //!
 //! This file only wires. A subcommand is the file or folder of its name. It reaches clusters through
-//! `klamm-client`, files through `klamm-log`, and settings through `klamm-config`. Parsing, formatting and
-//! planning are pure functions, each with a table of cases beside it.
+//! `klamm-client`, files through `klamm-log`, and settings through `klamm-config`. Plans and the work on a cluster
+//! are in `klamm-operations`. Parsing and formatting are pure functions, each with a table of cases beside it.
 
 mod acl;
 mod advice;
@@ -43,7 +43,6 @@ mod signals;
 mod start;
 mod streams;
 mod table;
-mod time;
 mod token;
 mod topic;
 mod transaction;

@@ -2,6 +2,7 @@
 
 use clap::{Args, Subcommand};
 use klamm_client::{Admin, DelegationToken, NewDelegationToken, Principal};
+use klamm_operations::time::{format_time, parse_duration};
 use serde_json::{Value, json};
 
 use crate::arguments::principal;
@@ -10,7 +11,6 @@ use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::table::Table;
-use crate::time::{format_time, parse_duration};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -194,5 +194,6 @@ fn as_json(token: &DelegationToken) -> Value {
 
 /// On the wire a period of 0 means the longest there is.
 fn period_ms(text: &str) -> Result<i64, String> {
-    Some(parse_duration(text)?).filter(|ms| *ms > 0).ok_or_else(|| "expected a duration above 0".to_owned())
+    let ms = parse_duration(text).map_err(|error| error.to_string())?;
+    Some(ms).filter(|ms| *ms > 0).ok_or_else(|| "expected a duration above 0".to_owned())
 }

@@ -2,8 +2,7 @@
 
 use klamm_config::setting::{Kind, Scope};
 use klamm_config::table;
-
-use crate::time::parse_duration;
+use klamm_operations::time::parse_duration;
 
 /// Decimal units as disks and networks count, binary ones with an i.
 const BYTES: [(&str, i64); 11] = [

@@ -1,1 +1,32 @@
 //! Health, lag, offset resets, placement and moves for any Kafka cluster.
+//!
+//! Plans are pure functions. Functions that ask or change a cluster take an [`Admin`](klamm_client::Admin)
+//! and return an [`Operation`]. The command line and the console only parse, call this crate and show.
+//!
+//! ```no_run
+//! # async fn check(admin: &klamm_client::Admin) -> Result<(), klamm_operations::Error> {
+//! let findings = klamm_operations::health::Picture::take(admin).await?.findings();
+//! assert!(findings.problems().is_empty());
+//! # Ok(())
+//! # }
+//! ```
+
+mod error;
+pub mod hanging;
+pub mod health;
+pub mod lag;
+pub mod moves;
+pub mod offsets;
+pub mod placement;
+pub mod reset;
+pub mod time;
+
+use std::pin::Pin;
+
+pub use self::error::Error;
+
+/// A call to a cluster, which does nothing until it is awaited.
+///
+/// It is boxed so that its code is compiled once, here. An `async fn` is compiled again in each crate that
+/// awaits it.
+pub type Operation<'a, T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send + 'a>>;

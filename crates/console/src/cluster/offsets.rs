@@ -1,44 +1,10 @@
-//! Offsets of partitions and of groups.
-
-use std::collections::BTreeMap;
+//! Offsets of partitions.
 
 use klamm_client::{Admin, IsolationLevel, OffsetSpec, Topic, TopicPartition};
+pub(crate) use klamm_operations::offsets::Offsets;
 
 use crate::limits::CALL_PARTITIONS_MAX;
 use crate::problem::Result;
-
-pub(crate) type Offsets = BTreeMap<TopicPartition, i64>;
-
-/// How far a group of any kind is with a partition.
-pub(crate) struct Progress {
-    pub(crate) offset: Option<i64>,
-    /// Share groups finish records out of order, so only the broker knows their lag.
-    share_lag: Option<i64>,
-}
-
-impl Progress {
-    pub(crate) fn lag(&self, end: Option<i64>) -> Option<i64> {
-        self.share_lag.or_else(|| Some(end?.saturating_sub(self.offset?).max(0)))
-    }
-}
-
-pub(crate) async fn progress(
-    admin: &Admin,
-    group: &str,
-    protocol_type: &str,
-) -> Result<BTreeMap<TopicPartition, Progress>> {
-    Ok(if protocol_type == "share" {
-        let offsets = admin.list_share_group_offsets(group).await?.into_iter();
-        offsets
-            .map(|(partition, it)| (partition, Progress { offset: it.start_offset, share_lag: it.lag }))
-            .collect()
-    } else {
-        let offsets = admin.list_group_offsets(group, None).await?.into_iter();
-        offsets
-            .map(|(partition, it)| (partition, Progress { offset: Some(it.offset), share_lag: None }))
-            .collect()
-    })
-}
 
 /// Returns the partitions that have a leader. A call about any other would wait until its time is up.
 pub(crate) fn led_partitions(topic: &Topic) -> impl Iterator<Item = TopicPartition> {

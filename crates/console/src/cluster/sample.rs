@@ -8,9 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_client::{Admin, LogDir, OffsetSpec, Topic, TopicPartition, Uuid};
+use klamm_operations::health::{self, Expectations};
+use klamm_operations::offsets::GroupOffsets;
 use tokio::time::Instant;
 
-use super::{View, led_partitions, list_offsets, progress};
+use super::{View, led_partitions, list_offsets};
 use crate::limits::{CALL_PARTITIONS_MAX, SAMPLED_NAMES_MAX, sample_pause};
 use crate::problem::{Problem, Result};
 
@@ -27,6 +29,8 @@ pub(crate) struct Sample {
     /// Log directories without their replicas, and the bytes in each. They need DESCRIBE on the cluster.
     pub(crate) log_dirs: BTreeMap<i32, Vec<(LogDir, i64)>>,
     pub(crate) lacks_quorum: bool,
+    /// Moves under way and `min.insync.replicas`. They need DESCRIBE on the cluster too.
+    pub(crate) expectations: Expectations,
 }
 
 pub(crate) struct TopicSample {
@@ -58,6 +62,7 @@ impl Sample {
             sample.read_sizes(&view.bulk).await?;
             let quorum = view.bulk.describe_quorum().await.map_err(Problem::from);
             sample.lacks_quorum = quorum.is_err_and(|problem| problem.status.is_server_error());
+            sample.read_expectations(&view.bulk, &topics).await;
         }
         sample.read_lags(view).await;
         sample.derive_rates(before);
@@ -124,13 +129,25 @@ impl Sample {
         Ok(())
     }
 
+    /// A failure leaves the defaults, by which every replica that is not in sync is a fault.
+    async fn read_expectations(&mut self, admin: &Admin, topics: &[Arc<Topic>]) {
+        if !topics.iter().any(|topic| health::lacks_replicas(topic)) {
+            return;
+        }
+        self.expectations.min_isr = health::min_isr(admin, topics).await.unwrap_or_default();
+        if !self.lacks_quorum {
+            self.expectations.moves = admin.list_partition_reassignments(None).await.unwrap_or_default();
+        }
+    }
+
     async fn read_lags(&mut self, view: &View) {
         let Ok(mut groups) = view.bulk.list_groups(&[], &[]).await else { return };
         self.group_count = Some(groups.len());
         let shown = view.history.lock().shown();
         groups.sort_by_cached_key(|group| (!shown.contains(&group.id), group.state == "Empty"));
         for group in groups.into_iter().take(SAMPLED_NAMES_MAX) {
-            let offsets = match progress(&view.bulk, &group.id, &group.protocol_type).await {
+            let progress = GroupOffsets::new(&view.bulk, &group.id, &group.protocol_type).progress();
+            let offsets = match progress.await.map_err(Problem::from) {
                 // Every further group of a lost coordinator would wait as long again.
                 Err(problem) if problem.status.is_server_error() => return,
                 offsets => offsets.unwrap_or_default(),

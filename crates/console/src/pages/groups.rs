@@ -4,10 +4,11 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_client::{GroupDescription, GroupMember, OffsetSpec, TopicPartition};
+use klamm_operations::offsets::GroupOffsets;
 use maud::{Markup, html};
 
 use super::{browser, done};
-use crate::cluster::{Sample, led_partitions, list_offsets, progress};
+use crate::cluster::{Sample, led_partitions, list_offsets};
 use crate::http::{Visit, path};
 use crate::limits::CALL_PARTITIONS_MAX;
 use crate::problem::{Result, only};
@@ -89,7 +90,7 @@ pub(super) fn lag(visit: &Visit, sample: &Sample, id: &str) -> Markup {
 /// End offsets are looked up now; only the further ones of a very large group come from the last sample.
 async fn positions<'g>(visit: &Visit, group: &'g GroupDescription) -> Result<Vec<Position<'g>>> {
     let (admin, sample) = (&visit.cluster.admin, visit.cluster.sample().await);
-    let progress = progress(admin, &group.id, &group.protocol_type).await?;
+    let progress = GroupOffsets::new(admin, &group.id, &group.protocol_type).progress().await?;
     let mut all: BTreeMap<_, Vec<&str>> = progress.keys().map(|name| (name.clone(), Vec::new())).collect();
     for member in &group.members {
         member

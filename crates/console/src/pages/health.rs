@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use klamm_client::{ClusterNode, Partition, Topic};
+use klamm_operations::health::Faults;
 use maud::{Markup, Render, html};
 
 use crate::cluster::Sample;
@@ -14,6 +15,7 @@ use crate::view::{Tone, badge};
 pub(super) enum Health {
     InSync,
     UnderReplicated,
+    UnderMinIsr,
     Offline,
 }
 
@@ -22,22 +24,25 @@ pub(super) enum Health {
 pub(super) struct Census {
     pub(super) partitions: usize,
     offline: usize,
+    under_min_isr: usize,
     under_replicated: usize,
     pub(super) leaders: BTreeMap<i32, usize>,
     pub(super) replicas: BTreeMap<i32, usize>,
 }
 
 impl Health {
-    pub(super) fn of(partition: &Partition) -> Self {
-        match partition.leader {
-            None => Self::Offline,
-            Some(_) if partition.isr.len() < partition.replicas.len() => Self::UnderReplicated,
-            Some(_) => Self::InSync,
+    /// Returns the partition's worst fault.
+    pub(super) fn of(topic: &Topic, partition: &Partition, sample: &Sample) -> Self {
+        match sample.expectations.faults(&topic.name, partition) {
+            Faults { is_offline: true, .. } => Self::Offline,
+            Faults { is_under_min_isr: true, .. } => Self::UnderMinIsr,
+            Faults { is_under_replicated: true, .. } => Self::UnderReplicated,
+            _ => Self::InSync,
         }
     }
 
-    pub(super) fn of_topic(topic: &Topic) -> Self {
-        topic.partitions.iter().map(Self::of).max().unwrap_or(Self::InSync)
+    pub(super) fn of_topic(topic: &Topic, sample: &Sample) -> Self {
+        topic.partitions.iter().map(|it| Self::of(topic, it, sample)).max().unwrap_or(Self::InSync)
     }
 }
 
@@ -46,19 +51,27 @@ impl Render for Health {
         match self {
             Self::InSync => badge(Tone::Good, "In sync"),
             Self::UnderReplicated => badge(Tone::Warning, "Under-replicated"),
+            Self::UnderMinIsr => badge(Tone::Bad, "Below min ISR"),
             Self::Offline => badge(Tone::Bad, "Offline"),
         }
     }
 }
 
 impl Census {
-    pub(super) fn new(topics: &[Arc<Topic>], nodes: &[ClusterNode]) -> Self {
+    pub(super) fn new(topics: &[Arc<Topic>], nodes: &[ClusterNode], sample: &Sample) -> Self {
         let mut census =
             Self { replicas: nodes.iter().map(|it| (it.broker.id, 0)).collect(), ..Self::default() };
-        for partition in topics.iter().flat_map(|topic| &topic.partitions) {
+        for (topic, partition) in
+            topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)))
+        {
+            let faults = sample.expectations.faults(&topic.name, partition);
             census.partitions += 1;
-            census.offline += usize::from(Health::of(partition) == Health::Offline);
-            census.under_replicated += usize::from(Health::of(partition) == Health::UnderReplicated);
+            if faults.is_offline {
+                census.offline += 1;
+            } else {
+                census.under_min_isr += usize::from(faults.is_under_min_isr);
+                census.under_replicated += usize::from(faults.is_under_replicated);
+            }
             partition.leader.iter().for_each(|id| *census.leaders.entry(*id).or_default() += 1);
             partition.replicas.iter().for_each(|id| *census.replicas.entry(*id).or_default() += 1);
         }
@@ -73,6 +86,7 @@ impl Census {
         let unhealthy = "/topics?show=unhealthy";
         let mut faults = vec![
             (Tone::Bad, self.offline, "partition", "without a leader", unhealthy),
+            (Tone::Bad, self.under_min_isr, "partition", "below min.insync.replicas", unhealthy),
             (Tone::Bad, dirs().filter(|dir| dir.state.is_err()).count(), "disk", "offline", "#brokers"),
             (Tone::Warning, down, "broker", "down", "#brokers"),
             (Tone::Warning, self.under_replicated, "partition", "under-replicated", unhealthy),

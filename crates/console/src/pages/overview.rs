@@ -23,7 +23,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page> {
     let cluster = visit.cluster.admin.describe_cluster(true).await?;
     let topics = visit.cluster.topics().await?;
     let sample = visit.cluster.sample().await;
-    let census = Census::new(&topics, &cluster.brokers);
+    let census = Census::new(&topics, &cluster.brokers, &sample);
     let stored = sample.log_dirs.values().flatten().map(|(_, bytes)| *bytes).reduce(i64::saturating_add);
     let content = html! {
         (census.verdict(&cluster.brokers, &sample))

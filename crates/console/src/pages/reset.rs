@@ -1,12 +1,13 @@
 //! Resets a group's offsets in two steps. The second step commits exactly the offsets that the first showed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use klamm_client::{GroupOffset, IsolationLevel, OffsetSpec, TopicPartition};
+use klamm_client::TopicPartition;
+use klamm_operations::offsets::{GroupOffsets, Offsets};
+use klamm_operations::reset::{self, Reset, Target};
 use maud::{Markup, html};
 
 use super::done;
-use crate::cluster::{Offsets, progress, require_offsets};
 use crate::http::Visit;
 use crate::limits::CALL_PARTITIONS_MAX;
 use crate::problem::{Problem, Result};
@@ -26,11 +27,9 @@ const TARGETS: [(&str, &str); 5] = [
 pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
     let (admin, fields) = (&visit.cluster.admin, &visit.fields);
     let group = admin.describe_group(id).await?;
-    let committed: Offsets = (progress(admin, id, &group.protocol_type).await?.into_iter())
-        .filter_map(|(name, progress)| Some((name, progress.offset?)))
-        .collect();
+    let committed = GroupOffsets::new(admin, id, &group.protocol_type).list().await?;
     let preview = match fields.has("to") {
-        true => plan(visit, &committed).await.map(|plan| preview(visit, &committed, &plan)),
+        true => plan(visit, &committed).await.map(|plan| preview(visit, &plan)),
         false => Ok(html! { p.muted { "Nothing changes until you confirm the preview." } }),
     };
     let topics: BTreeSet<_> = committed.keys().map(|name| &*name.topic).collect();
@@ -62,13 +61,8 @@ pub(super) async fn apply(visit: &Visit, id: &str) -> Result<String> {
     let admin = &visit.cluster.admin;
     let plan =
         read_plan(visit.fields.get("plan")).ok_or_else(|| Problem::invalid("Preview the reset first."))?;
-    let outcomes = if admin.describe_group(id).await?.protocol_type == "share" {
-        admin.alter_share_group_offsets(id, &plan).await?
-    } else {
-        let offsets: BTreeMap<_, _> =
-            plan.into_iter().map(|(name, offset)| (name, GroupOffset::new(offset))).collect();
-        admin.alter_group_offsets(id, &offsets).await?
-    };
+    let group = admin.describe_group(id).await?;
+    let outcomes = GroupOffsets::new(admin, id, &group.protocol_type).alter(plan).await?;
     let refused: Vec<_> =
         outcomes.iter().filter_map(|(name, outcome)| Some((name, outcome.as_ref().err()?))).collect();
     let Some(&(_, refusal)) = refused.first() else { return Ok(done(&["groups", id], "reset")) };
@@ -80,33 +74,21 @@ pub(super) async fn apply(visit: &Visit, id: &str) -> Result<String> {
     Err(problem)
 }
 
-/// Returns the new offsets, each within its partition's log.
-async fn plan(visit: &Visit, committed: &Offsets) -> Result<Offsets> {
+async fn plan(visit: &Visit, committed: &Offsets) -> Result<Vec<Reset>> {
     let (fields, partitions) = (&visit.fields, chosen_partitions(visit, committed).await?);
-    let list =
-        |spec| require_offsets(&visit.cluster.admin, &partitions, spec, IsolationLevel::ReadUncommitted);
-    let (starts, ends) = (list(OffsetSpec::Earliest).await?, list(OffsetSpec::Latest).await?);
     let number = || fields.number::<i64>("at")?.ok_or_else(|| Problem::invalid("Fill in the number."));
-    let wanted: Offsets = match fields.get("to") {
-        "earliest" => starts.clone(),
-        "latest" => ends.clone(),
-        "time" => {
-            let found = list(OffsetSpec::Timestamp(time::parse(fields.get("at"))?)).await?;
-            ends.clone().into_iter().chain(found).collect()
-        }
-        "offset" => partitions.iter().cloned().zip(std::iter::repeat(number()?)).collect(),
-        "shift" => {
-            let shift = number()?;
-            committed.iter().map(|(name, offset)| (name.clone(), offset.saturating_add(shift))).collect()
-        }
+    let target = match fields.get("to") {
+        "earliest" => Target::Earliest,
+        "latest" => Target::Latest,
+        "time" => Target::Time(time::parse(fields.get("at"))?),
+        "offset" => Target::Offset(number()?),
+        "shift" => Target::ShiftBy(number()?),
         _ => return Err(Problem::invalid("Choose where to reset to.")),
     };
-    let within = |(name, offset): (&TopicPartition, &i64)| {
-        Some((name.clone(), *offset.max(starts.get(name)?).min(ends.get(name)?)))
-    };
-    Ok(wanted.iter().filter_map(within).collect())
+    Ok(reset::prepare(&visit.cluster.admin, &target, &partitions, committed).await?)
 }
 
+/// Without a topic or partitions, these are the partitions that have an offset, as for `--all-topics`.
 async fn chosen_partitions(visit: &Visit, committed: &Offsets) -> Result<Vec<TopicPartition>> {
     let topics: BTreeSet<String> = match visit.fields.get("topic") {
         "" => committed.keys().map(|name| name.topic.to_string()).collect(),
@@ -115,6 +97,9 @@ async fn chosen_partitions(visit: &Visit, committed: &Offsets) -> Result<Vec<Top
     let mut partitions = Vec::new();
     for (_, topic) in visit.cluster.admin.describe_topics(topics).await? {
         partitions.extend(crate::records::partitions(&*topic?, visit.fields.get("partitions"))?);
+    }
+    if visit.fields.get("topic").is_empty() && visit.fields.get("partitions").trim().is_empty() {
+        partitions.retain(|name| committed.contains_key(name));
     }
     match partitions.len() {
         0 => Err(Problem::invalid("The group has no offsets to reset.")),
@@ -126,18 +111,28 @@ async fn chosen_partitions(visit: &Visit, committed: &Offsets) -> Result<Vec<Top
     }
 }
 
-fn preview(visit: &Visit, committed: &Offsets, plan: &Offsets) -> Markup {
-    let rows: Vec<_> = plan.iter().map(|(name, new)| (name, committed.get(name), new)).collect();
-    let moves = || rows.iter().filter_map(|(_, old, new)| Some(new.saturating_sub(*(*old)?)));
+fn preview(visit: &Visit, plan: &[Reset]) -> Markup {
+    let moves = || plan.iter().filter_map(|it| Some(it.after.saturating_sub(it.before?)));
+    let clamped = plan.iter().filter(|it| it.out_of_range.is_some()).count();
     let [again, skipped] =
         [-1, 1].map(|sign| count(moves().map(|by| i128::from(by * sign).max(0)).sum::<i128>()));
     let columns =
         [Long("Topic"), Number("Partition"), Number("Committed"), Number("New offset"), Number("Change")];
-    let written: Vec<_> = plan.iter().map(|(name, offset)| format!("{name}:{offset}")).collect();
+    let written: Vec<_> = plan.iter().map(|it| format!("{}:{}", it.partition, it.after)).collect();
     html! {
-        (Paged::new(visit, &rows).table(columns, html! {}, |&(name, old, new)| {
-            let change = known(old, |old| format!("{:+}", new.saturating_sub(*old)));
-            cells![name.topic, name.partition, text::list(old), new, change]
+        @if clamped > 0 {
+            p.notice.warning {
+                "The target is outside of the log in " (plural(clamped, "partition"))
+                ". The nearest offset is used there."
+            }
+        }
+        (Paged::new(visit, plan).table(columns, html! {}, |it| {
+            let change = known(it.before, |old| format!("{:+}", it.after.saturating_sub(old)));
+            let new = html! {
+                (it.after)
+                @if let Some(wanted) = it.out_of_range { " " span.muted { "(not " (wanted) ")" } }
+            };
+            cells![it.partition.topic, it.partition.partition, text::list(it.before), new, change]
         }))
         form.pager method="post" {
             (form::hidden("plan", &written.join(" ")))

@@ -2,6 +2,7 @@
 
 use klamm_client::{AlterConfig, ConfigChange, ConfigEntry, ConfigResource, ConfigSource, ResourceType};
 use klamm_config::setting::Scope;
+use klamm_operations::time::parse_duration;
 use maud::{Markup, html};
 
 use super::done;
@@ -11,7 +12,7 @@ use crate::problem::{Result, only};
 use crate::view::table::Column::{Action, Long, Short};
 use crate::view::table::{Paged, cells};
 use crate::view::text::{cut, size};
-use crate::view::time::{duration, parse_duration};
+use crate::view::time::duration;
 use crate::view::{Tone, badge, form};
 
 /// Settings that come first in the list, after those that the topic sets.
@@ -55,6 +56,7 @@ pub(super) async fn change(visit: &Visit, topic: &str) -> Result<String> {
 /// Returns `7d` of a setting in milliseconds as `604800000`, and any other value as it is.
 pub(super) fn without_unit(name: &str, value: &str) -> String {
     parse_duration(value)
+        .ok()
         .filter(|_| name.ends_with(".ms"))
         .map_or_else(|| value.to_owned(), |ms| ms.to_string())
 }

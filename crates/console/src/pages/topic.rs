@@ -34,7 +34,7 @@ pub(super) async fn show(visit: &Visit, name: &str, tab: &str) -> Result<Page> {
     let base = path(&["topics", name]);
     let head = html! {
         p.summary {
-            (Health::of_topic(&topic))
+            (Health::of_topic(&topic, &sample))
             span { (plural(topic.partitions.len(), "partition")) }
             span { (plural(replication_factor(&topic), "replica")) }
             @if let Some(bytes) = sample.topics.get(name).and_then(TopicSample::bytes) {
@@ -80,7 +80,7 @@ pub(super) async fn delete(visit: &Visit, name: &str) -> Result<String> {
 
 async fn partitions(visit: &Visit, topic: &Topic, sample: &Sample) -> Result<Markup> {
     let mut all: Vec<_> = topic.partitions.iter().collect();
-    all.sort_by_key(|partition| std::cmp::Reverse(Health::of(partition)));
+    all.sort_by_key(|partition| std::cmp::Reverse(Health::of(topic, partition, sample)));
     let page = Paged::new(visit, &all);
     let shown: Vec<_> =
         led_partitions(topic).filter(|name| page.items.iter().any(|it| it.index == name.partition)).collect();
@@ -100,7 +100,7 @@ async fn partitions(visit: &Visit, topic: &Topic, sample: &Sample) -> Result<Mar
         let name = TopicPartition::new(&topic.name, partition.index);
         cells![
             html! { a href=(browser::address(&name, None)) { "Partition " (partition.index) } },
-            Health::of(partition),
+            Health::of(topic, partition, sample),
             list(partition.leader),
             list(&partition.replicas),
             list(&partition.isr),

@@ -31,16 +31,16 @@ const ORDERS: [(&str, &str); 5] = [
 pub(super) async fn list(visit: &Visit) -> Result<Page> {
     let (all, fields) = (visit.cluster.topics().await?, &visit.fields);
     let sample = visit.cluster.sample().await;
-    let (is_shown, nothing): (fn(&Topic) -> bool, _) = match fields.get("show") {
-        "all" => (|_| true, none_yet()),
+    let (is_shown, nothing): (fn(&Topic, &Sample) -> bool, _) = match fields.get("show") {
+        "all" => (|_, _| true, none_yet()),
         "unhealthy" => (
-            |it| Health::of_topic(it) != Health::InSync,
+            |it, sample| Health::of_topic(it, sample) != Health::InSync,
             empty("No unhealthy topics", "All replicas are in sync."),
         ),
-        _ => (|it| !is_internal(it), none_yet()),
+        _ => (|it, _| !is_internal(it), none_yet()),
     };
     let mut topics: Vec<_> =
-        all.iter().filter(|topic| is_shown(topic) && fields.selects(&topic.name)).collect();
+        all.iter().filter(|topic| is_shown(topic, &sample) && fields.selects(&topic.name)).collect();
     sort(&mut topics, fields.get("sort"), &sample);
     let columns = [
         Long("Topic"),
@@ -55,7 +55,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
         let figures = sample.topics.get(&topic.name);
         cells![
             link("topics", &topic.name),
-            Health::of_topic(topic),
+            Health::of_topic(topic, &sample),
             count(topic.partitions.len()),
             replication_factor(topic),
             known(figures.and_then(TopicSample::records), count),

@@ -1,15 +1,11 @@
 //! Times and durations. All times are in UTC, so that a shared address means the same to everybody.
 
-use jiff::civil::DateTime;
-use jiff::tz::Offset;
-use jiff::{Span, SpanRelativeTo, Timestamp};
+use jiff::Timestamp;
+pub(crate) use klamm_operations::time::now_ms;
+use klamm_operations::time::parse_time;
 
 use super::text::{UNKNOWN, known};
 use crate::problem::{Problem, Result};
-
-pub(crate) fn now_ms() -> i64 {
-    Timestamp::now().as_millisecond()
-}
 
 pub(crate) fn date_time(time_ms: i64) -> String {
     formatted(time_ms, "%F %T%.3f")
@@ -34,21 +30,11 @@ pub(crate) fn ago(time_ms: i64) -> String {
     if time_ms < 0 { UNKNOWN.to_owned() } else { format!("{} ago", duration((now_ms() - time_ms).max(0))) }
 }
 
-/// Reads a duration with units, such as `7d` or `1h 30m`, as milliseconds.
-pub(crate) fn parse_duration(text: &str) -> Option<i64> {
-    let duration = text.parse::<Span>().ok()?.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
-    duration.as_millis().try_into().ok()
-}
-
-/// Reads a date and time, an age, or milliseconds since 1970.
+/// Reads a date and time, `now`, an age, or milliseconds since 1970.
 pub(crate) fn parse(text: &str) -> Result<i64> {
     let text = text.trim();
-    let in_utc = || Offset::UTC.to_timestamp(text.parse::<DateTime>().ok()?).ok();
-    let absolute = || text.parse().ok().or_else(in_utc).map(Timestamp::as_millisecond);
-    // A time of day would be read as a duration.
-    let age = || Some(now_ms() - parse_duration(text).filter(|_| !text.contains(':'))?.abs());
     // Negative timestamps have special meanings in ListOffsets.
-    text.parse().ok().or_else(absolute).or_else(age).filter(|time_ms| *time_ms >= 0).ok_or_else(|| {
+    parse_time(text, now_ms()).ok().filter(|time_ms| *time_ms >= 0).ok_or_else(|| {
         Problem::invalid(format!("“{text}” is no time. Write 2025-01-31 14:00 (UTC), or an age such as 15m."))
     })
 }
@@ -68,6 +54,7 @@ mod tests {
             assert!(parse(text).is_err(), "{text}");
         }
         assert!(parse("2d").unwrap() <= now_ms() - 172_800_000);
+        assert!(parse("now").unwrap() >= parse("1h 30m").unwrap() + 5_000_000);
         assert_eq!(date_time(i64::MAX), UNKNOWN);
     }
 }

@@ -1,6 +1,6 @@
 //! Topics, groups and the cluster's health.
 
-use klamm_client::{GroupOffset, TopicPartition};
+use klamm_client::{Admin, AdminConfig, GroupOffset, TopicPartition};
 use klamm_embedded::Cluster;
 
 use crate::{Site, Visitor, open_config};
@@ -36,15 +36,25 @@ async fn a_reset_commits_the_previewed_offsets() {
     visitor.get("/groups/~..").await.has("<dt>Lag</dt><dd>13<");
     visitor.watch("/topics/t/readers", "/groups/~..").await.has(">13<");
     let cases = [
-        ("earliest", "t-0:0 t-1:0 t-2:0"),
+        ("earliest", "t-0:0"),
+        ("earliest&topic=t", "t-0:0 t-1:0 t-2:0"),
         ("latest&partitions=0,1", "t-0:18 t-1:2"),
-        ("offset&at=7", "t-0:7 t-1:2 t-2:0"),
-        ("time&at=12", "t-0:10 t-1:2 t-2:0"),
+        ("offset&at=7&topic=t", "t-0:7 t-1:2 t-2:0"),
+        ("time&at=12&topic=t", "t-0:10 t-1:2 t-2:0"),
+        ("time&at=now", "t-0:18"),
         ("shift&at=-2", "t-0:3"),
     ];
     for (target, plan) in cases {
         visitor.get(&format!("/groups/~../reset?to={target}")).await.has(&format!("value=\"{plan}\""));
     }
+    visitor.get("/groups/~../reset?to=offset&at=7").await.lacks("outside of the log");
+    visitor
+        .get("/groups/~../reset?to=shift&at=-9")
+        .await
+        .has("outside of the log in 1 partition")
+        .has("(not -4)");
+    let refused = visitor.get("/groups/~../reset?to=shift&at=-2&topic=t").await;
+    refused.has("t-1 has no committed offset to shift").lacks("name=\"plan\"");
     visitor.post("/groups/~../reset", &[("plan", "t-0:3")]).await.is(303);
     assert_eq!(site.admin().list_group_offsets("..", None).await.unwrap()[&first].offset, 3);
     visitor.post("/groups/~..", &[]).await.is(303);
@@ -67,6 +77,35 @@ async fn a_lost_broker_is_named_and_the_rest_stays_readable() {
     overview.has("1 partition without a leader").has("3 partitions under-replicated");
     visitor.get("/topics/1").await.is(200).has("without a leader are left out: 1");
     visitor.get("/topics/1/partitions").await.is(200).has("Offline");
+}
+
+#[tokio::test]
+async fn health_knows_moves_and_min_insync_replicas() {
+    let mut cluster = Cluster::start();
+    let visitor = Visitor::of(open_config(cluster.bootstrap_servers()));
+    let admin = Admin::new(AdminConfig::new(cluster.bootstrap_servers()).unwrap());
+    for (name, replicas) in [("strict", "3"), ("moving", "1")] {
+        let settings = format!("min.insync.replicas={replicas}");
+        let fields =
+            [("name", name), ("partitions", "1"), ("replicas", replicas), ("settings", settings.as_str())];
+        visitor.post("/new-topic", &fields).await.is(303);
+    }
+    let moving = TopicPartition::new("moving", 0);
+    let reassign = async |replicas: &[i32]| {
+        let targets = [(moving.clone(), Some(replicas.to_vec()))].into();
+        admin.alter_partition_reassignments(&targets).await.unwrap().remove(0).1.unwrap();
+    };
+    reassign(&[1]).await;
+    while !admin.list_partition_reassignments(None).await.unwrap().is_empty() {}
+    cluster.stop_node(3).unwrap();
+    visitor.watch("/", "1 partition below min.insync.replicas").await;
+    visitor.watch("/topics/strict/partitions", "Below min ISR").await;
+
+    // A move to a stopped broker stays under way.
+    reassign(&[1, 3]).await;
+    visitor.watch("/topics/moving/partitions", "1, 3").await;
+    visitor.watch("/topics?q=moving", "In sync").await;
+    visitor.watch("/", "1 partition under-replicated").await;
 }
 
 #[tokio::test]

@@ -1,16 +1,14 @@
 //! `klamm broker decommission`.
 
-use std::time::Duration;
-
 use clap::Args;
-use klamm_client::{Admin, ClusterDescription, ClusterNode, Reassignment, TopicPartition};
+use klamm_client::Admin;
+use klamm_operations::Error;
+use klamm_operations::moves::{Moves, decommission};
 
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::partition::moving::{self, Moves};
-use crate::partition::placement::{Assignment, Place, Places, load_of, place};
-use crate::progress_line::ProgressLine;
+use crate::partition::moving;
 
 const EXAMPLES: &str = "\
 Without --execute nothing is changed: it says what would be moved. With it the
@@ -45,23 +43,13 @@ pub(crate) struct Decommission {
     connection: Connection,
 }
 
-/// Between two looks at whether the broker has stopped.
-const LOOK: Duration = Duration::from_millis(500);
-
 impl Decommission {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
         let admin = self.connection.admin()?;
-        let cluster = admin.describe_cluster(true).await?;
-        if cluster.brokers.iter().all(|node| node.broker.id != self.id) {
-            let id = self.id;
-            return Err(Failure::new(format!(
-                "there is no broker {id}; klamm cluster describe shows the brokers"
-            )));
-        }
         let mut output = Output::stdout();
         // Topics made while others move may land on it again.
         loop {
-            let moves = self.moves(&admin, &cluster).await?;
+            let moves = self.moves(&admin).await?;
             if moves.is_empty() {
                 break;
             }
@@ -90,58 +78,22 @@ impl Decommission {
         }
     }
 
-    /// What has to move for the broker to hold nothing, moves under way included.
-    async fn moves(&self, admin: &Admin, cluster: &ClusterDescription) -> Result<Moves, Failure> {
-        let topics = admin.list_topics(true).await?;
-        let under_way = admin.list_partition_reassignments(None).await?;
-        let (mut before, mut targets) = (Assignment::new(), Assignment::new());
-        for (topic, partition) in topics.iter().flat_map(|t| t.partitions.iter().map(move |p| (t, p))) {
-            let name = TopicPartition::new(&topic.name, partition.index);
-            let target = under_way.get(&name).map(Reassignment::target);
-            targets.insert(name.clone(), target.unwrap_or_else(|| partition.replicas.clone()));
-            before.insert(name, partition.replicas.clone());
-        }
-        let load = load_of(&targets);
-        before.retain(|_, replicas| replicas.contains(&self.id));
-        targets.retain(|name, _| before.contains_key(name));
-        let planned = place(&targets, &self.places(cluster), load, None).map_err(|error| {
-            Failure::new(format!(
+    async fn moves(&self, admin: &Admin) -> Result<Moves, Failure> {
+        decommission::remaining(admin, self.id).await.map_err(|error| match error {
+            Error::TooFewBrokers(_) => Failure::new(format!(
                 "{error}; add a broker, or lower its replicas with klamm partition reassign"
-            ))
-        })?;
-        Ok(moving::moves(&before, &planned))
+            )),
+            error => error.into(),
+        })
     }
 
-    /// The others. One that is down keeps its replicas, and gets no more.
-    fn places(&self, cluster: &ClusterDescription) -> Places {
-        let others = cluster.brokers.iter().filter(|node| node.broker.id != self.id);
-        let place =
-            |node: &ClusterNode| Place { rack: node.broker.rack.clone(), takes_more: !node.is_fenced };
-        others.map(|node| (node.broker.id, place(node))).collect()
-    }
-
-    /// Waits for the process to be stopped: a broker that runs would not know that it is forgotten.
     async fn unregister(&self, admin: &Admin, output: &mut Output) -> Result<(), Failure> {
-        let mut line = ProgressLine::new(true);
-        let mut is_told = false;
-        while is_serving(admin, self.id).await? {
-            if !is_told {
-                output
-                    .line(format!("stop the process of broker {} now; waiting for it to be gone", self.id))?;
-                output.flush()?;
-                is_told = true;
-            }
-            line.show(|| format!("broker {} still runs", self.id));
-            tokio::time::sleep(LOOK).await;
+        if decommission::is_serving(admin, self.id).await? {
+            output.line(format!("stop the process of broker {} now; waiting for it to be gone", self.id))?;
+            output.flush()?;
         }
-        drop(line);
-        admin.unregister_broker(self.id).await?;
+        decommission::unregister(admin, self.id).await?;
         output.line(format!("broker {} is unregistered", self.id))?;
         output.flush()
     }
-}
-
-async fn is_serving(admin: &Admin, id: i32) -> Result<bool, Failure> {
-    let cluster = admin.describe_cluster(true).await?;
-    Ok(cluster.brokers.iter().any(|node| node.broker.id == id && !node.is_fenced))
 }

@@ -2,9 +2,9 @@
 
 use clap::Args;
 use klamm_client::Features;
+use klamm_operations::health::{Node, Picture};
 use serde_json::{Value, json};
 
-use crate::cluster::picture::{Node, Picture};
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::Output;
@@ -106,7 +106,7 @@ fn partition_line(picture: &Picture) -> String {
         findings.offline.len(),
         findings.under_min_isr.len(),
         findings.under_replicated.len(),
-        picture.moves.len()
+        picture.expectations.moves.len()
     )
 }
 
@@ -133,7 +133,7 @@ fn as_json(picture: &Picture, features: &Features) -> Value {
             "offline": findings.offline.len(),
             "under_min_isr": findings.under_min_isr.len(),
             "under_replicated": findings.under_replicated.len(),
-            "moving": picture.moves.len(),
+            "moving": picture.expectations.moves.len(),
         },
     })
 }

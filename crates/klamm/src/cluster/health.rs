@@ -2,9 +2,9 @@
 
 use clap::Args;
 use klamm_client::TopicPartition;
+use klamm_operations::health::{Findings, Picture};
 use serde_json::{Value, json};
 
-use crate::cluster::picture::{Findings, Picture};
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::Output;

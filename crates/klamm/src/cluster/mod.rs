@@ -3,7 +3,6 @@
 mod describe;
 mod dev;
 mod health;
-pub(crate) mod picture;
 
 use clap::Subcommand;
 

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use clap::Args;
 use klamm_client::{Admin, Consumer, IsolationLevel, ShareConsumer, TopicPartition};
+use klamm_operations::time;
 
 use crate::arguments::partition_list;
 use crate::connection::Connection;
@@ -27,7 +28,6 @@ use crate::escapes::{separator, unescape};
 use crate::failure::Failure;
 use crate::noting_delay;
 use crate::output::Output;
-use crate::time;
 use crate::topic::topics_matching;
 
 const EXAMPLES: &str = "\

@@ -2,12 +2,12 @@
 
 use clap::Args;
 use klamm_client::TopicPartition;
+use klamm_operations::offsets::GroupOffsets;
 
 use crate::advice::sort_out;
 use crate::arguments::TopicPartitions;
 use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::group::offsets::GroupOffsets;
 use crate::output::Output;
 
 const EXAMPLES: &str = "\
@@ -37,7 +37,7 @@ impl DeleteOffsets {
         let admin = self.connection.admin()?;
         // The topic itself may be gone already.
         let offsets = GroupOffsets::of(&admin, &self.group).await?;
-        let mut chosen = offsets.partitions().await?;
+        let mut chosen: Vec<_> = offsets.progress().await?.into_keys().collect();
         chosen.retain(|name| self.is_chosen(name));
         if chosen.is_empty() {
             return Err(Failure::new(format!("group {} has no offsets there", self.group)));

@@ -1,12 +1,8 @@
 //! `klamm group describe`.
 
-use std::collections::BTreeMap;
-
 use clap::Args;
-use klamm_client::{
-    Admin, GroupDescription, GroupMember, GroupOffset, IsolationLevel, OffsetSpec, ShareGroupOffset,
-    TopicPartition,
-};
+use klamm_client::{Admin, GroupDescription, GroupMember};
+use klamm_operations::lag::{self, Position};
 use serde_json::{Value, json};
 
 use crate::connection::Connection;
@@ -49,15 +45,6 @@ pub(crate) struct Describe {
 struct Described {
     group: GroupDescription,
     offsets: Vec<Position>,
-}
-
-/// Where a group is with a partition.
-struct Position {
-    partition: TopicPartition,
-    /// The committed offset; for a share group the first record that is not finished.
-    offset: Option<i64>,
-    end: Option<i64>,
-    lag: Option<i64>,
 }
 
 impl Describe {
@@ -104,52 +91,15 @@ impl Describe {
 
 async fn describe(admin: &Admin, name: &str) -> Result<Described, Failure> {
     let group = admin.describe_group(name).await?;
-    let mut offsets = match group.protocol_type.as_str() {
-        "share" => share_positions(admin, name).await?,
-        _ => positions(admin, name).await?,
-    };
-    let specs = offsets.iter().map(|known| (known.partition.clone(), OffsetSpec::Latest)).collect();
-    let ends: BTreeMap<_, _> = admin
-        .list_offsets(&specs, IsolationLevel::ReadUncommitted)
-        .await?
-        .into_iter()
-        .filter_map(|(partition, end)| Some((partition, end.ok()?.offset?)))
-        .collect();
-    for known in &mut offsets {
-        known.end = ends.get(&known.partition).copied();
-        // The broker counts what a share group has finished out of order.
-        known.lag = known.lag.or_else(|| Some((known.end? - known.offset?).max(0)));
-    }
+    let offsets = lag::positions(admin, &group).await?;
     Ok(Described { group, offsets })
-}
-
-async fn positions(admin: &Admin, name: &str) -> Result<Vec<Position>, Failure> {
-    let committed = admin.list_group_offsets(name, None).await?.into_iter();
-    let position = |(partition, known): (_, GroupOffset)| Position {
-        partition,
-        offset: Some(known.offset),
-        end: None,
-        lag: None,
-    };
-    Ok(committed.map(position).collect())
-}
-
-async fn share_positions(admin: &Admin, name: &str) -> Result<Vec<Position>, Failure> {
-    let offsets = admin.list_share_group_offsets(name).await?.into_iter();
-    let position = |(partition, known): (_, ShareGroupOffset)| Position {
-        partition,
-        offset: known.start_offset,
-        end: None,
-        lag: known.lag,
-    };
-    Ok(offsets.map(position).collect())
 }
 
 fn offsets_table(described: &Described) -> Table {
     let mut table =
         Table::new(&["TOPIC", ">PARTITION", ">OFFSET", ">END", ">LAG", "MEMBER", "CLIENT", "HOST"]);
     let number = |number: Option<i64>| number.map_or_else(|| "-".to_owned(), |number| number.to_string());
-    for Position { partition, offset, end, lag } in &described.offsets {
+    for Position { partition, offset, end, lag, .. } in &described.offsets {
         let member = described.group.members.iter().find(|member| member.assignment.contains(partition));
         let of_member =
             |field: fn(&GroupMember) -> &String| member.map_or("-", |member| field(member)).to_owned();
@@ -184,7 +134,7 @@ fn members_table(group: &GroupDescription) -> Table {
 
 /// The lag of the whole group, and of each topic where there are several.
 fn lag_line(described: &Described) -> String {
-    let topics = lags(described);
+    let topics = lag::by_topic(&described.offsets);
     let total: i64 = topics.values().sum();
     match topics.len() {
         1 => format!("lag {total}"),
@@ -195,17 +145,9 @@ fn lag_line(described: &Described) -> String {
     }
 }
 
-fn lags(described: &Described) -> BTreeMap<&str, i64> {
-    let mut topics = BTreeMap::new();
-    for known in &described.offsets {
-        *topics.entry(&*known.partition.topic).or_default() += known.lag.unwrap_or(0);
-    }
-    topics
-}
-
 fn as_json(described: &Described) -> Value {
     let group = &described.group;
-    let offset = |Position { partition, offset, end, lag }: &Position| {
+    let offset = |Position { partition, offset, end, lag, .. }: &Position| {
         json!({
             "topic": *partition.topic,
             "partition": partition.partition,
@@ -230,8 +172,8 @@ fn as_json(described: &Described) -> Value {
         "protocol": group.protocol_type,
         "assignor": group.assignor,
         "coordinator": group.coordinator,
-        "lag": lags(described).values().sum::<i64>(),
-        "lag_by_topic": lags(described),
+        "lag": lag::by_topic(&described.offsets).values().sum::<i64>(),
+        "lag_by_topic": lag::by_topic(&described.offsets),
         "offsets": described.offsets.iter().map(offset).collect::<Value>(),
         "members": group.members.iter().map(member).collect::<Value>(),
     })

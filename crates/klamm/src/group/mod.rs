@@ -4,10 +4,8 @@ mod delete;
 mod delete_offsets;
 mod describe;
 mod list;
-mod offsets;
 mod offsets_file;
 mod reset_offsets;
-mod reset_plan;
 
 use clap::Subcommand;
 

@@ -1,23 +1,22 @@
 //! `klamm group reset-offsets`.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use clap::Args;
-use klamm_client::{Admin, GroupOffset, IsolationLevel, OffsetSpec, TopicPartition};
+use klamm_client::{Admin, TopicPartition};
 use klamm_config::text;
+use klamm_operations::offsets::{GroupOffsets, Offsets};
+use klamm_operations::reset::{self, Reset, Target};
+use klamm_operations::time;
 use serde_json::{Value, json};
 
 use crate::advice::sort_out;
 use crate::arguments::TopicPartitions;
 use crate::connection::Connection;
 use crate::failure::{Context, Failure, note};
-use crate::group::offsets::GroupOffsets;
 use crate::group::offsets_file;
-use crate::group::reset_plan::{self, PartitionState, Reset, Target};
 use crate::output::Output;
 use crate::table::Table;
-use crate::time;
 use crate::topic::{nearest_name, partitions_of};
 
 const EXAMPLES: &str = "\
@@ -115,7 +114,7 @@ fn datetime(text: &str) -> Result<i64, String> {
 
 impl TargetArgs {
     /// The one that was given; ages count from `now_ms`.
-    fn target(&self, now_ms: i64) -> Target {
+    fn target(&self, now_ms: i64, listed: Option<Offsets>) -> Target {
         let flags = [
             (self.to_earliest, Target::Earliest),
             (self.to_latest, Target::Latest),
@@ -127,7 +126,7 @@ impl TargetArgs {
             .or(self.to_datetime.map(Target::Time))
             .or(self.by_duration.map(|age_ms| Target::Time(now_ms.saturating_sub(age_ms))))
             .or(self.shift_by.map(Target::ShiftBy))
-            .or(self.from_file.as_ref().map(|_| Target::Listed))
+            .or(listed.map(Target::Listed))
             .expect("the command line has exactly one of the targets")
     }
 }
@@ -135,30 +134,25 @@ impl TargetArgs {
 impl ResetOffsets {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
         let admin = self.connection.admin()?;
-        let target = self.target.target(time::now_ms());
+        let target = self.target.target(time::now_ms(), self.listed()?);
         let offsets = GroupOffsets::of(&admin, &self.group).await?;
         let committed = offsets.list().await?;
         if committed.is_empty() {
             self.note_if_new(&admin).await?;
         }
-        let listed = self.listed()?;
-        let partitions = match target {
-            Target::Listed => listed.keys().cloned().collect(),
+        let partitions = match &target {
+            Target::Listed(listed) => listed.keys().cloned().collect(),
             _ => self.partitions(&admin, &committed).await?,
         };
-        let mut states = partition_states(&admin, target, partitions, &committed).await?;
-        for state in &mut states {
-            state.listed = listed.get(&TopicPartition::new(&state.topic, state.partition)).copied();
-        }
-        let plan = reset_plan::plan(target, states).map_err(|error| Failure::new(error.to_string()))?;
+        let plan = reset::prepare(&admin, &target, &partitions, &committed).await?;
         for reset in &plan {
             if let Some(wanted) = reset.out_of_range {
-                let Reset { topic, partition, after, .. } = reset;
-                note(&format!("{topic}-{partition} does not reach to {wanted}: its offset is {after} then"));
+                let Reset { partition, after, .. } = reset;
+                note(&format!("{partition} does not reach to {wanted}: its offset is {after} then"));
             }
         }
         if self.execute {
-            self.carry_out(&offsets, &plan).await?;
+            sort_out(offsets.alter(reset::offsets_of(&plan)).await?, ToString::to_string).1?;
         }
         let mut output = Output::stdout();
         self.print(&mut output, &plan)?;
@@ -166,11 +160,11 @@ impl ResetOffsets {
     }
 
     /// The offsets of the file, if there is one.
-    fn listed(&self) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
-        let Some(file) = &self.target.from_file else { return Ok(BTreeMap::new()) };
+    fn listed(&self) -> Result<Option<Offsets>, Failure> {
+        let Some(file) = &self.target.from_file else { return Ok(None) };
         let shown = file.display();
         let text = text::read_file(file).context(|| format!("cannot read {shown}"))?;
-        offsets_file::parse(&text, &self.group).context(|| format!("{shown}"))
+        offsets_file::parse(&text, &self.group).map(Some).context(|| format!("{shown}"))
     }
 
     /// Setting offsets makes a group, also one of a typing error.
@@ -185,11 +179,7 @@ impl ResetOffsets {
     }
 
     /// The partitions that were asked for.
-    async fn partitions(
-        &self,
-        admin: &Admin,
-        committed: &BTreeMap<TopicPartition, GroupOffset>,
-    ) -> Result<BTreeSet<TopicPartition>, Failure> {
+    async fn partitions(&self, admin: &Admin, committed: &Offsets) -> Result<Vec<TopicPartition>, Failure> {
         if self.all_topics {
             if committed.is_empty() {
                 return Err(Failure::new(format!(
@@ -202,21 +192,12 @@ impl ResetOffsets {
         Ok(partitions_of(admin, &self.topic).await?.into_keys().collect())
     }
 
-    async fn carry_out(&self, offsets: &GroupOffsets<'_>, plan: &[Reset]) -> Result<(), Failure> {
-        let offset = |reset: &Reset| {
-            let partition = TopicPartition::new(&reset.topic, reset.partition);
-            (partition, GroupOffset { offset: reset.after, leader_epoch: None, metadata: String::new() })
-        };
-        let outcomes = offsets.alter(&plan.iter().map(offset).collect()).await?;
-        sort_out(outcomes, ToString::to_string).1
-    }
-
     fn print(&self, output: &mut Output, plan: &[Reset]) -> Result<(), Failure> {
         if self.json {
             let line = |reset: &Reset| {
                 json!({
-                    "topic": reset.topic,
-                    "partition": reset.partition,
+                    "topic": *reset.partition.topic,
+                    "partition": reset.partition.partition,
                     "before": reset.before,
                     "after": reset.after,
                 })
@@ -225,14 +206,16 @@ impl ResetOffsets {
             return output.json(&json!({ "group": self.group, "executed": self.execute, "offsets": resets }));
         }
         if self.export {
-            let line = |reset: &Reset| format!("{},{},{}", reset.topic, reset.partition, reset.after);
+            let line = |reset: &Reset| {
+                format!("{},{},{}", reset.partition.topic, reset.partition.partition, reset.after)
+            };
             return plan.iter().try_for_each(|reset| output.line(line(reset)));
         }
         let mut table = Table::new(&["TOPIC", ">PARTITION", ">BEFORE", ">AFTER"]);
         for reset in plan {
             table.row([
-                reset.topic.clone(),
-                reset.partition.to_string(),
+                reset.partition.topic.to_string(),
+                reset.partition.partition.to_string(),
                 reset.before.map_or_else(|| "-".to_owned(), |before| before.to_string()),
                 reset.after.to_string(),
             ]);
@@ -240,41 +223,4 @@ impl ResetOffsets {
         output.bytes(table.render().as_bytes())?;
         if self.execute { Ok(()) } else { output.line("Nothing was changed; add --execute to do it.") }
     }
-}
-
-/// Asks for all that the plan has to know.
-async fn partition_states(
-    admin: &Admin,
-    target: Target,
-    partitions: BTreeSet<TopicPartition>,
-    committed: &BTreeMap<TopicPartition, GroupOffset>,
-) -> Result<Vec<PartitionState>, Failure> {
-    let earliest = list_offsets(admin, &partitions, OffsetSpec::Earliest).await?;
-    let latest = list_offsets(admin, &partitions, OffsetSpec::Latest).await?;
-    let at_time = match target {
-        Target::Time(ms) => list_offsets(admin, &partitions, OffsetSpec::Timestamp(ms)).await?,
-        _ => BTreeMap::new(),
-    };
-    let state = |partition: TopicPartition| PartitionState {
-        committed: committed.get(&partition).map(|committed| committed.offset),
-        earliest: earliest.get(&partition).copied().flatten().unwrap_or(0),
-        latest: latest.get(&partition).copied().flatten().unwrap_or(0),
-        at_time: at_time.get(&partition).copied().flatten(),
-        listed: None,
-        topic: partition.topic.to_string(),
-        partition: partition.partition,
-    };
-    Ok(partitions.into_iter().map(state).collect())
-}
-
-async fn list_offsets(
-    admin: &Admin,
-    partitions: &BTreeSet<TopicPartition>,
-    spec: OffsetSpec,
-) -> Result<BTreeMap<TopicPartition, Option<i64>>, Failure> {
-    let specs = partitions.iter().map(|partition| (partition.clone(), spec)).collect();
-    let outcomes = admin.list_offsets(&specs, IsolationLevel::ReadUncommitted).await?;
-    let (listed, refused) = sort_out(outcomes, ToString::to_string);
-    refused?;
-    Ok(listed.into_iter().map(|(partition, listed)| (partition, listed.offset)).collect())
 }

@@ -5,10 +5,10 @@ use std::io;
 use klamm_log::TimestampOffset;
 use klamm_log::disk::File;
 use klamm_log::dump::{read_offset_index, read_time_index, read_transaction_index};
+use klamm_operations::time::format_time;
 
 use crate::failure::Failure;
 use crate::log::findings::Report;
-use crate::time::format_time;
 
 /// Prints an offset index.
 pub(crate) fn dump_offsets(report: &mut Report, file: &dyn File, base_offset: i64) -> Result<(), Failure> {

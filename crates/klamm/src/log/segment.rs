@@ -2,6 +2,7 @@
 
 use klamm_log::disk::File;
 use klamm_log::dump::{BatchEntry, Batches, Headers, ScanError};
+use klamm_operations::time::format_time;
 use klamm_records::{
     AnyBatch, BatchHeader, Compression, DecompressLimits, NO_PRODUCER_ID, NO_SEQUENCE, Record, Records,
     TimestampType,
@@ -11,7 +12,6 @@ use crate::failure::Failure;
 use crate::log::findings::Report;
 use crate::log::record_text::{Contents, describe_control, plain};
 use crate::printable::printable;
-use crate::time::format_time;
 
 /// How deep to look.
 #[derive(Clone, Copy, Debug)]

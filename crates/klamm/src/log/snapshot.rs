@@ -5,11 +5,11 @@ use std::path::Path;
 use klamm_log::ProducerState;
 use klamm_log::disk::{RealDisk, read_file};
 use klamm_log::dump::read_snapshot;
+use klamm_operations::time::format_time;
 
 use crate::failure::Failure;
 use crate::log::findings::Report;
 use crate::log::index::unreadable;
-use crate::time::format_time;
 
 /// A producer takes a few dozen bytes; larger files are something else.
 const SIZE_MAX: u64 = 1024 * 1024 * 1024;

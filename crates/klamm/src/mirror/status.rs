@@ -7,6 +7,7 @@ use std::time::Duration;
 use clap::Args;
 use klamm_mirror::exact::{Mirror, Report};
 use klamm_mirror::{FlowStatus, GroupStatus, Observer, Skipped, TopicStatus};
+use klamm_operations::time::{format_time, now_ms};
 use serde_json::{Value, json};
 
 use super::FileOptions;
@@ -16,7 +17,6 @@ use crate::noting_delay;
 use crate::output::Output;
 use crate::printable::printable;
 use crate::table::Table;
-use crate::time::{format_time, now_ms};
 
 const REFRESH: Duration = Duration::from_secs(2);
 const CLEAR_SCREEN: &[u8] = b"\x1b[H\x1b[J";

@@ -1,11 +1,9 @@
 //! `klamm partition`: where partitions are, and who leads them.
 
-mod directories;
 mod elect_leader;
 mod list_offline;
 mod move_dir;
 pub(crate) mod moving;
-pub(crate) mod placement;
 mod reassign;
 
 use clap::Subcommand;

@@ -1,12 +1,13 @@
 //! `klamm partition move-dir`.
 
 use clap::Args;
+use klamm_operations::moves::directories::{Places, check_directory, move_to, places};
 
 use crate::arguments::TopicPartitions;
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::partition::directories::{Places, check_directory, move_to, places};
+use crate::partition::moving::watcher;
 use crate::table::Table;
 use crate::topic::partitions_of;
 
@@ -57,8 +58,8 @@ impl MoveDir {
         if !self.execute || moves.is_empty() {
             return Ok(());
         }
-        let targets = moves.into_keys().map(|partition| (partition, self.to.clone())).collect();
-        move_to(&admin, self.broker, &targets).await?;
+        moves.values_mut().for_each(|directory| directory.clone_from(&self.to));
+        move_to(&admin, self.broker, &moves, watcher()).await?;
         output.line("moved")?;
         output.flush()
     }

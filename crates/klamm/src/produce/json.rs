@@ -7,11 +7,11 @@
 
 use std::collections::BTreeMap;
 
+use klamm_operations::time;
 use serde_json::value::RawValue;
 
 use crate::base64;
 use crate::produce::record::{Header, NewRecord};
-use crate::time;
 
 /// The fields of an object, each as it is written.
 type Fields<'l> = BTreeMap<String, &'l RawValue>;

@@ -14,6 +14,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use klamm_client::{Producer, TransactionError};
+use klamm_operations::time;
 
 use crate::connection::Connection;
 use crate::count::counted;
@@ -28,7 +29,6 @@ use crate::produce::source::Format;
 use crate::produce::text::TextFormat;
 use crate::random_uuid::random_uuid;
 use crate::signals::asked_to_stop;
-use crate::time;
 
 const EXAMPLES: &str = "\
 Examples:

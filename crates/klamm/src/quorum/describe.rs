@@ -2,9 +2,9 @@
 
 use clap::Args;
 use klamm_client::{Quorum, QuorumReplica, Uuid};
+use klamm_operations::health::address;
 use serde_json::{Value, json};
 
-use crate::cluster::picture::address;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::quorum::QuorumConnection;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use klamm_client::{Admin, Consumer, ErrorCode, Event, GroupOffset, OffsetSpec, StreamsApplication};
+use klamm_operations::time;
 
 use super::offsets;
 use crate::advice::sort_out;
@@ -11,7 +12,6 @@ use crate::connection::Connection;
 use crate::count::counted;
 use crate::failure::{Context, Failure};
 use crate::output::Output;
-use crate::time;
 
 const EXAMPLES: &str = "\
 Without --execute nothing is changed: the plan is printed. Stop all instances first.

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use klamm_client::{Admin, IsolationLevel, OffsetSpec, TopicPartition};
 use klamm_config::text;
+use klamm_operations::time::{now_ms, parse_time};
 use serde_json::{Value, json};
 
 use crate::advice::sort_out;
@@ -14,7 +15,6 @@ use crate::connection::Connection;
 use crate::failure::{Context, Failure};
 use crate::output::Output;
 use crate::table::Table;
-use crate::time::{now_ms, parse_time};
 use crate::topic::partitions_of;
 
 const EXAMPLES: &str = "\
@@ -69,7 +69,7 @@ enum Before {
 impl Before {
     fn parse(text: &str) -> Result<Self, String> {
         if let Some(time) = text.strip_prefix('@') {
-            return parse_time(time, now_ms()).map(Self::Time);
+            return parse_time(time, now_ms()).map(Self::Time).map_err(|error| error.to_string());
         }
         match text.parse() {
             Ok(offset) if offset >= 0 => Ok(Self::Offset(offset)),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 use klamm_client::{Admin, IsolationLevel, OffsetSpec, TopicPartition};
+use klamm_operations::time::{format_time, now_ms, parse_time};
 use serde_json::{Value, json};
 
 use crate::advice::sort_out;
@@ -12,7 +13,6 @@ use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::table::Table;
-use crate::time::{format_time, now_ms, parse_time};
 use crate::topic::named_partitions;
 
 const EXAMPLES: &str = "\
@@ -54,7 +54,7 @@ fn spec(text: &str) -> Result<OffsetSpec, String> {
         "earliest" => Ok(OffsetSpec::Earliest),
         "latest" => Ok(OffsetSpec::Latest),
         "max-timestamp" => Ok(OffsetSpec::MaxTimestamp),
-        time => parse_time(time, now_ms()).map(OffsetSpec::Timestamp),
+        time => parse_time(time, now_ms()).map(OffsetSpec::Timestamp).map_err(|error| error.to_string()),
     }
 }
 

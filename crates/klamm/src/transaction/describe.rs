@@ -2,12 +2,12 @@
 
 use clap::Args;
 use klamm_client::TransactionDescription;
+use klamm_operations::time;
 use serde_json::{Value, json};
 
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::time;
 
 /// Show the last transaction of transactional ids
 #[derive(Args, Debug)]

@@ -1,15 +1,15 @@
 //! `klamm transaction find-hanging`.
 
 use clap::Args;
-use klamm_client::{Admin, OpenTransaction, TopicPartition};
+use klamm_client::OpenTransaction;
+use klamm_operations::hanging;
+use klamm_operations::time;
 use serde_json::{Value, json};
 
-use crate::advice::sort_out;
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::table::Table;
-use crate::time;
 
 const EXAMPLES: &str = "\
 An open transaction that its coordinator does not know is never ended: consumers with
@@ -42,9 +42,7 @@ pub(crate) struct FindHanging {
 impl FindHanging {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
         let admin = self.connection.admin()?;
-        let partitions = self.partitions(&admin).await?;
-        let hanging =
-            admin.find_hanging_transactions(&partitions, self.longer_than_ms, time::now_ms()).await?;
+        let hanging = hanging::find(&admin, &self.topics, self.longer_than_ms, time::now_ms()).await?;
         let mut output = Output::stdout();
         if self.json {
             output.json(&hanging.iter().map(as_json).collect())?;
@@ -63,22 +61,6 @@ impl FindHanging {
             output.bytes(table.render().as_bytes())?;
         }
         output.flush()
-    }
-
-    async fn partitions(&self, admin: &Admin) -> Result<Vec<TopicPartition>, Failure> {
-        let topics = match self.topics.is_empty() {
-            true => admin.list_topics(true).await?,
-            false => {
-                let outcomes = admin.describe_topics(&self.topics).await?;
-                let (described, result) = sort_out(outcomes, |name| format!("topic {name}"));
-                result?;
-                described.into_iter().map(|(_, topic)| topic).collect()
-            }
-        };
-        let partitions = topics.iter().flat_map(|topic| {
-            topic.partitions.iter().map(|partition| TopicPartition::new(&topic.name, partition.index))
-        });
-        Ok(partitions.collect())
     }
 }
 

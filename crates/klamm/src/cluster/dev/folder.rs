@@ -7,8 +7,8 @@ use klamm_broker::{FormatOptions, InitialController, InitialControllers, format}
 use klamm_config::endpoint::HostPort;
 use klamm_config::load::{Loaded, Options, load};
 use klamm_config::properties;
+use klamm_operations::health::address;
 
-use crate::cluster::picture::address;
 use crate::environment;
 use crate::failure::{Context, Failure};
 use crate::random_uuid::random_uuid;

@@ -7,16 +7,18 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use klamm_client::{Admin, Reassignment};
 use klamm_config::text;
+use klamm_operations::moves::directories::move_to;
+use klamm_operations::moves::{self, Moves};
+use klamm_operations::placement::{Assignment, load_of, place, places_of};
 use serde_json::{Value, json};
 
+use crate::advice::sort_out;
 use crate::arguments::TopicPartitions;
 use crate::connection::Connection;
 use crate::failure::{Context, Failure};
 use crate::output::Output;
-use crate::partition::directories::move_to;
 use crate::partition::list_offline::ids;
-use crate::partition::moving::{self, Moves};
-use crate::partition::placement::{Assignment, Place, Places, load_of, place};
+use crate::partition::moving;
 use crate::partition::reassign::plan::Directories;
 use crate::table::Table;
 use crate::topic::partitions_of;
@@ -103,13 +105,13 @@ impl Reassign {
             return Ok(());
         }
         if self.no_wait {
-            return moving::begin(admin, &moves, None).await;
+            return Ok(moves::begin(admin, &moves).await?);
         }
         if !moves.is_empty() {
             moving::carry_out(admin, &moves, self.throttle).await?;
         }
         for (broker, places) in &directories {
-            move_to(admin, *broker, places).await?;
+            move_to(admin, *broker, places, moving::watcher()).await?;
         }
         if !self.json {
             output.line("moved")?;
@@ -134,29 +136,17 @@ impl Reassign {
             if let Some(unknown) = planned.keys().find(|partition| !current.contains_key(partition)) {
                 return Err(Failure::new(format!("{}: there is no partition {unknown}", file.display())));
             }
-            return Ok(moving::moves(&current, &planned));
+            return Ok(moves::between(&current, &planned));
         }
         if self.to.is_empty() {
             return Err(Failure::usage("where to? Name the brokers with --to, or give a --plan"));
         }
         let current = current(admin, &self.topic).await?;
-        let places = self.places(admin).await?;
+        let places = places_of(&admin.describe_cluster(true).await?, &self.to)?;
         let replicas = self.replication_factor.map(usize::from);
         let planned = place(&current, &places, load_of(&current), replicas);
         let planned = planned.map_err(|error| Failure::new(error.to_string()))?;
-        Ok(moving::moves(&current, &planned))
-    }
-
-    async fn places(&self, admin: &Admin) -> Result<Places, Failure> {
-        let cluster = admin.describe_cluster(true).await?;
-        let find = |id: &i32| {
-            let known = cluster.brokers.iter().find(|node| node.broker.id == *id);
-            let node = known.ok_or_else(|| {
-                Failure::new(format!("there is no broker {id}; klamm cluster describe shows those there are"))
-            })?;
-            Ok((*id, Place { rack: node.broker.rack.clone(), takes_more: true }))
-        };
-        self.to.iter().map(find).collect()
+        Ok(moves::between(&current, &planned))
     }
 
     fn print(&self, output: &mut Output, moves: &Moves, directories: &Directories) -> Result<(), Failure> {
@@ -225,10 +215,12 @@ impl Reassign {
             output.line("nothing of that is being moved")?;
             return output.flush();
         }
-        let (done, ended) = moving::cancel(admin, &under_way).await?;
-        done.iter().try_for_each(|partition| output.line(format!("cancelled the move of {partition}")))?;
+        let (done, refused) = sort_out(moves::cancel(admin, &under_way).await?, ToString::to_string);
+        let cleared = moves::clear_throttles(admin, &under_way).await;
+        done.iter()
+            .try_for_each(|(partition, ())| output.line(format!("cancelled the move of {partition}")))?;
         output.flush()?;
-        ended
+        refused.and(cleared.map_err(Failure::from))
     }
 }
 
@@ -250,9 +242,7 @@ fn topics_of(planned: &Assignment) -> Vec<TopicPartitions> {
 async fn current(admin: &Admin, wanted: &[TopicPartitions]) -> Result<Assignment, Failure> {
     let partitions = partitions_of(admin, wanted).await?;
     let under_way = admin.list_partition_reassignments(None).await?;
-    let settled = partitions.into_iter().map(|(name, partition)| {
-        let target = under_way.get(&name).map(Reassignment::target);
-        (name, target.unwrap_or(partition.replicas))
-    });
-    Ok(settled.collect())
+    let mut current = Assignment::new();
+    current.extend(partitions.into_iter().map(|(name, partition)| (name, partition.replicas)));
+    Ok(moves::settled(current, &under_way))
 }

@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 
 use klamm_client::TopicPartition;
+use klamm_operations::moves::directories::Places;
+use klamm_operations::placement::Assignment;
 use serde_json::{Value, json};
-
-use crate::partition::directories::Places;
-use crate::partition::placement::Assignment;
 
 /// Replicas that are to be in a certain log directory, by broker.
 pub(super) type Directories = BTreeMap<i32, Places>;

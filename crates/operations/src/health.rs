@@ -7,9 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use klamm_client::{
-    Admin, AdminError, ClusterDescription, ConfigResource, Partition, Quorum, QuorumReplica, Reassignment,
-    Topic, TopicPartition,
+    Admin, ClusterDescription, ConfigResource, Partition, Quorum, QuorumReplica, Reassignment, Topic,
+    TopicPartition,
 };
+
+use crate::Operation;
 
 /// A voter that was not at the leader's end for so long is behind, in milliseconds.
 const VOTER_LAG_MS_MAX: i64 = 10_000;
@@ -18,68 +20,106 @@ const VOTER_LAG_MS_MAX: i64 = 10_000;
 const VOTER_SILENCE_MS_MAX: i64 = 3_000;
 
 /// What brokers tell of their cluster.
-pub(crate) struct Picture {
-    pub(crate) cluster: ClusterDescription,
-    pub(crate) quorum: Quorum,
-    pub(crate) topics: Vec<Arc<Topic>>,
-    /// `min.insync.replicas` by topic.
-    min_isr: BTreeMap<String, usize>,
-    pub(crate) moves: BTreeMap<TopicPartition, Reassignment>,
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Picture {
+    /// The brokers, also the fenced ones.
+    pub cluster: ClusterDescription,
+    /// The metadata quorum.
+    pub quorum: Quorum,
+    /// All topics, also the internal ones.
+    pub topics: Vec<Arc<Topic>>,
+    /// What the partitions are measured against.
+    pub expectations: Expectations,
+}
+
+/// What a partition is measured against. The default knows of no move and asks for one in-sync replica.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Expectations {
+    /// `min.insync.replicas` by topic, from [`min_isr`].
+    pub min_isr: BTreeMap<String, usize>,
+    /// The reassignments under way.
+    pub moves: BTreeMap<TopicPartition, Reassignment>,
+}
+
+/// What is wrong with one partition.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Faults {
+    /// It has no leader.
+    pub is_offline: bool,
+    /// It refuses writes with acks=all.
+    pub is_under_min_isr: bool,
+    /// A replica is out of sync, and not because a move is still copying to it.
+    pub is_under_replicated: bool,
 }
 
 /// What a node does, as far as the cluster shows it.
 #[derive(Debug, PartialEq)]
-pub(crate) struct Node {
-    pub(crate) id: i32,
-    pub(crate) is_broker: bool,
-    pub(crate) is_fenced: bool,
-    pub(crate) is_voter: bool,
+#[non_exhaustive]
+pub struct Node {
+    /// Its `node.id`.
+    pub id: i32,
+    /// Whether it is registered as a broker.
+    pub is_broker: bool,
+    /// Whether it is a broker that does not serve.
+    pub is_fenced: bool,
+    /// Whether it votes in the metadata quorum.
+    pub is_voter: bool,
     /// Where clients reach it, or other controllers if it is no broker.
-    pub(crate) address: Option<String>,
-    pub(crate) rack: Option<String>,
+    pub address: Option<String>,
+    /// Its `broker.rack`.
+    pub rack: Option<String>,
     /// How many records of metadata it lacks.
-    pub(crate) metadata_lag: Option<i64>,
+    pub metadata_lag: Option<i64>,
 }
 
 /// Partitions by what is wrong with them; one may stand in several lists.
 #[derive(Debug, Default, PartialEq)]
-pub(crate) struct Findings {
+#[non_exhaustive]
+pub struct Findings {
     /// Brokers that are registered but do not serve.
-    pub(crate) fenced: Vec<i32>,
+    pub fenced: Vec<i32>,
     /// Whether the metadata quorum has a leader.
-    pub(crate) has_quorum_leader: bool,
+    pub has_quorum_leader: bool,
     /// Voters that do not keep up with their leader.
-    pub(crate) voters_behind: Vec<i32>,
+    pub voters_behind: Vec<i32>,
     /// Partitions without a leader.
-    pub(crate) offline: Vec<TopicPartition>,
+    pub offline: Vec<TopicPartition>,
     /// Partitions that refuse writes with acks=all.
-    pub(crate) under_min_isr: Vec<TopicPartition>,
+    pub under_min_isr: Vec<TopicPartition>,
     /// Partitions with replicas out of sync, other than those that are on their way to a new place.
-    pub(crate) under_replicated: Vec<TopicPartition>,
+    pub under_replicated: Vec<TopicPartition>,
 }
 
 impl Picture {
-    pub(crate) async fn take(admin: &Admin) -> Result<Self, AdminError> {
-        let topics = admin.list_topics(true).await?;
-        Ok(Self {
-            cluster: admin.describe_cluster(true).await?,
-            quorum: admin.describe_quorum().await?,
-            min_isr: min_isr(admin, &topics).await?,
-            moves: admin.list_partition_reassignments(None).await?,
-            topics,
+    /// Asks the cluster.
+    #[inline(never)]
+    pub fn take(admin: &Admin) -> Operation<'_, Self> {
+        Box::pin(async move {
+            let topics = admin.list_topics(true).await?;
+            let cluster = admin.describe_cluster(true).await?;
+            let quorum = admin.describe_quorum().await?;
+            let min_isr = min_isr(admin, &topics).await?;
+            let moves = admin.list_partition_reassignments(None).await?;
+            Ok(Self { cluster, quorum, topics, expectations: Expectations { min_isr, moves } })
         })
     }
 
-    pub(crate) fn partitions(&self) -> impl Iterator<Item = (TopicPartition, &Partition)> {
+    /// Returns the partitions of all topics.
+    pub fn partitions(&self) -> impl Iterator<Item = (TopicPartition, &Partition)> {
         self.topics
             .iter()
             .flat_map(|topic| topic.partitions.iter().map(|p| (TopicPartition::new(&topic.name, p.index), p)))
     }
 
-    pub(crate) fn nodes(&self) -> Vec<Node> {
+    /// Returns the brokers, voters and observers, by id.
+    pub fn nodes(&self) -> Vec<Node> {
         let brokers = self.cluster.brokers.iter().map(|node| node.broker.id);
         let replicas = self.quorum.voters.iter().chain(&self.quorum.observers).map(|replica| replica.id);
-        let ids: BTreeSet<i32> = brokers.chain(replicas).collect();
+        let mut ids = BTreeSet::new();
+        ids.extend(brokers.chain(replicas));
         ids.into_iter().map(|id| self.node(id)).collect()
     }
 
@@ -105,7 +145,8 @@ impl Picture {
         }
     }
 
-    pub(crate) fn findings(&self) -> Findings {
+    /// Returns what is wrong.
+    pub fn findings(&self) -> Findings {
         let mut findings = Findings {
             fenced: self.cluster.brokers.iter().filter(|n| n.is_fenced).map(|n| n.broker.id).collect(),
             has_quorum_leader: self.quorum.leader >= 0,
@@ -113,27 +154,38 @@ impl Picture {
             ..Findings::default()
         };
         for (name, partition) in self.partitions() {
-            let adding = self.moves.get(&name).map_or(&[][..], |reassignment| &reassignment.adding);
-            let settled = partition.replicas.iter().filter(|id| !adding.contains(id));
-            let is_out_of_sync = settled.clone().any(|id| !partition.isr.contains(id));
-            let min_isr = self.min_isr.get(&*name.topic).copied().unwrap_or(1).min(partition.replicas.len());
-            if partition.leader.is_none() {
-                findings.offline.push(name.clone());
-            }
-            if partition.leader.is_none() || partition.isr.len() < min_isr {
-                findings.under_min_isr.push(name.clone());
-            }
-            if is_out_of_sync {
-                findings.under_replicated.push(name);
-            }
+            let faults = self.expectations.faults(&name.topic, partition);
+            findings.offline.extend(faults.is_offline.then(|| name.clone()));
+            findings.under_min_isr.extend(faults.is_under_min_isr.then(|| name.clone()));
+            findings.under_replicated.extend(faults.is_under_replicated.then_some(name));
         }
         findings
     }
 }
 
+impl Expectations {
+    /// Returns what is wrong with a partition of this topic.
+    pub fn faults(&self, topic: &Arc<str>, partition: &Partition) -> Faults {
+        let name = TopicPartition { topic: topic.clone(), partition: partition.index };
+        let adding = self.moves.get(&name).map_or(&[][..], |reassignment| &reassignment.adding);
+        let mut settled = partition.replicas.iter().filter(|id| !adding.contains(id));
+        let min_isr = self.min_isr.get(&**topic).copied().unwrap_or(1).min(partition.replicas.len());
+        Faults {
+            is_offline: partition.leader.is_none(),
+            is_under_min_isr: partition.leader.is_none() || partition.isr.len() < min_isr,
+            is_under_replicated: settled.any(|id| !partition.isr.contains(id)),
+        }
+    }
+}
+
+/// Whether a replica of the topic is not in sync. [`Expectations`] make no difference to any other topic.
+pub fn lacks_replicas(topic: &Topic) -> bool {
+    topic.partitions.iter().any(|partition| partition.isr.len() < partition.replicas.len())
+}
+
 impl Findings {
     /// What is wrong, each as a few words; empty where all is well.
-    pub(crate) fn problems(&self) -> Vec<String> {
+    pub fn problems(&self) -> Vec<String> {
         let mut problems = Vec::new();
         if !self.has_quorum_leader {
             problems.push("the metadata quorum has no leader".to_owned());
@@ -160,18 +212,23 @@ impl Findings {
     }
 }
 
-async fn min_isr(admin: &Admin, topics: &[Arc<Topic>]) -> Result<BTreeMap<String, usize>, AdminError> {
-    if topics.is_empty() {
-        return Ok(BTreeMap::new());
-    }
-    let resources: Vec<_> = topics.iter().map(|topic| ConfigResource::topic(&*topic.name)).collect();
-    let described = admin.describe_configs(&resources, false).await?;
-    // A topic that is gone by now, or may not be seen, counts as one without a bound.
-    let bound = described.into_iter().filter_map(|(topic, entries)| {
-        let entry = entries.ok()?.into_iter().find(|entry| entry.name == "min.insync.replicas")?;
-        Some((topic.name, entry.value?.parse().ok()?))
-    });
-    Ok(bound.collect())
+/// Returns `min.insync.replicas` of the topics that lack replicas, so a healthy cluster is asked nothing.
+#[inline(never)]
+pub fn min_isr<'a>(admin: &'a Admin, topics: &[Arc<Topic>]) -> Operation<'a, BTreeMap<String, usize>> {
+    let lacking = topics.iter().filter(|topic| lacks_replicas(topic));
+    let resources: Vec<_> = lacking.map(|topic| ConfigResource::topic(&*topic.name)).collect();
+    Box::pin(async move {
+        let mut bounds = BTreeMap::new();
+        if !resources.is_empty() {
+            let described = admin.describe_configs(&resources, false).await?;
+            // A topic that is gone by now, or may not be seen, counts as one without a bound.
+            bounds.extend(described.into_iter().filter_map(|(topic, entries)| {
+                let entry = entries.ok()?.into_iter().find(|entry| entry.name == "min.insync.replicas")?;
+                Some((topic.name, entry.value?.parse::<usize>().ok()?))
+            }));
+        }
+        Ok(bounds)
+    })
 }
 
 fn voters_behind(quorum: &Quorum) -> Vec<i32> {
@@ -187,7 +244,7 @@ fn voters_behind(quorum: &Quorum) -> Vec<i32> {
 }
 
 /// Host and port as one would write them.
-pub(crate) fn address(host: &str, port: u16) -> String {
+pub fn address(host: &str, port: u16) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
@@ -240,8 +297,7 @@ mod tests {
                 endpoints: BTreeMap::from([(3, vec![("::1".to_owned(), 9093)])]),
             },
             topics: vec![Arc::new(topic)],
-            min_isr: BTreeMap::from([("t".to_owned(), 2)]),
-            moves: BTreeMap::new(),
+            expectations: Expectations { min_isr: [("t".to_owned(), 2)].into(), moves: BTreeMap::new() },
         }
     }
 
@@ -277,7 +333,7 @@ mod tests {
         let mut picture = picture(vec![partition(0, Some(1), &[1, 2, 3], &[1, 2])]);
         assert_eq!(picture.findings().under_replicated.len(), 1);
         let moving = Reassignment { replicas: vec![1, 2, 3], adding: vec![3], removing: vec![1] };
-        picture.moves.insert(TopicPartition::new("t", 0), moving);
+        picture.expectations.moves.insert(TopicPartition::new("t", 0), moving);
         assert_eq!(picture.findings().under_replicated, []);
     }
 

@@ -4,38 +4,60 @@
 //! must move goes to the allowed broker with the fewest replicas, if possible on a rack that the partition is
 //! not on yet. Leaders are spread by the order of the replicas: the first is the preferred one.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use klamm_client::TopicPartition;
+use klamm_client::{ClusterDescription, TopicPartition};
+
+use crate::Error;
 
 /// A broker that replicas may be on.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Place {
-    pub(crate) rack: Option<String>,
+#[non_exhaustive]
+pub struct Place {
+    /// Its `broker.rack`.
+    pub rack: Option<String>,
     /// Whether replicas that are not there yet may come. One that is down keeps what it has, and gets nothing
     /// new.
-    pub(crate) takes_more: bool,
+    pub takes_more: bool,
+}
+
+impl Place {
+    /// Returns a broker on this rack.
+    pub fn new(rack: Option<String>, takes_more: bool) -> Self {
+        Self { rack, takes_more }
+    }
 }
 
 /// Brokers by id.
-pub(crate) type Places = BTreeMap<i32, Place>;
+pub type Places = BTreeMap<i32, Place>;
 
 /// How many replicas each broker holds.
-pub(crate) type Load = BTreeMap<i32, usize>;
+pub type Load = BTreeMap<i32, usize>;
 
 /// The replicas of partitions, the preferred leader first.
-pub(crate) type Assignment = BTreeMap<TopicPartition, Vec<i32>>;
+pub type Assignment = BTreeMap<TopicPartition, Vec<i32>>;
 
 /// A partition that needs more brokers than there are.
 #[derive(Debug, PartialEq, thiserror::Error)]
 #[error("{partition} has {replicas} replicas, and there are {brokers} brokers for them")]
-pub(crate) struct TooFewBrokers {
+pub struct TooFewBrokers {
     partition: TopicPartition,
     replicas: usize,
     brokers: usize,
 }
 
-pub(crate) fn load_of(assignment: &Assignment) -> Load {
+/// Returns these brokers as places that take replicas. Fails if the cluster lacks one of them.
+pub fn places_of(cluster: &ClusterDescription, ids: &[i32]) -> Result<Places, Error> {
+    let mut places = Places::new();
+    for &id in ids {
+        let node = cluster.brokers.iter().find(|node| node.broker.id == id).ok_or(Error::NoSuchBroker(id))?;
+        places.insert(id, Place::new(node.broker.rack.clone(), true));
+    }
+    Ok(places)
+}
+
+/// Counts the replicas of each broker.
+pub fn load_of(assignment: &Assignment) -> Load {
     let mut load = Load::new();
     for id in assignment.values().flatten() {
         *load.entry(*id).or_default() += 1;
@@ -44,7 +66,7 @@ pub(crate) fn load_of(assignment: &Assignment) -> Load {
 }
 
 /// New replicas of these partitions on these brokers; `replicas` of each, or as many as it has.
-pub(crate) fn place(
+pub fn place(
     current: &Assignment,
     places: &Places,
     mut load: Load,
@@ -78,8 +100,8 @@ fn place_one(before: &[i32], places: &Places, count: usize, load: &mut Load) -> 
         load.entry(dropped).and_modify(|held| *held = held.saturating_sub(1));
     }
     while after.len() < count {
-        let racks: BTreeSet<_> = after.iter().filter_map(|id| places[id].rack.as_ref()).collect();
-        let crowded = |place: &Place| place.rack.as_ref().is_some_and(|rack| racks.contains(rack));
+        let racks: Vec<_> = after.iter().filter_map(|id| places[id].rack.as_ref()).collect();
+        let crowded = |place: &Place| place.rack.as_ref().is_some_and(|rack| racks.contains(&rack));
         let free = places.iter().filter(|(id, place)| place.takes_more && !after.contains(id));
         let held = |id: &i32| load.get(id).copied().unwrap_or(0);
         let best = free.min_by_key(|(id, place)| (crowded(place), held(id), **id));

@@ -1,0 +1,91 @@
+//! Why an operation failed. The texts name no command or page; the front ends add their own advice.
+
+use klamm_client::{AdminError, Outcomes, Refusal, RequestError, TopicPartition};
+use thiserror::Error;
+
+use crate::placement::TooFewBrokers;
+
+/// The failure of an operation.
+#[derive(Debug, Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// A request failed as a whole.
+    #[error(transparent)]
+    Admin(#[from] AdminError),
+    /// The cluster refused these items of a request, and has done the others.
+    #[error("{}", joined(.0.iter().map(|(item, refusal)| format!("{item}: {refusal}")), "; "))]
+    Refused(Vec<(String, Refusal)>),
+    /// The cluster has no broker with this id.
+    #[error("there is no broker {0}")]
+    NoSuchBroker(i32),
+    /// A broker has no log directory of this name.
+    #[error("broker {broker} has no log directory {path}; it has {}", .known.join(", "))]
+    #[non_exhaustive]
+    NoSuchDirectory {
+        /// The broker's id.
+        broker: i32,
+        /// The directory that was asked for.
+        path: String,
+        /// The broker's directories.
+        known: Vec<String>,
+    },
+    /// A partition cannot be placed.
+    #[error(transparent)]
+    TooFewBrokers(#[from] TooFewBrokers),
+    /// A reset shifts the offset of a partition that has none.
+    #[error("{0} has no committed offset to shift")]
+    NothingToShift(TopicPartition),
+    /// Deleting a share group's offsets would also delete those of this partition.
+    #[error("a share group forgets whole topics only, and would forget {0} too")]
+    PartOfTopic(TopicPartition),
+    /// The caller stopped waiting for a move. Its throttle is off.
+    #[error("stopped before all was moved: what has begun to move goes on moving{}", if *.was_throttled { ", and without the throttle" } else { "" })]
+    #[non_exhaustive]
+    Stopped {
+        /// Whether the move had a throttle.
+        was_throttled: bool,
+    },
+    /// These partitions no longer move, and do not have the planned replicas.
+    #[error("the move ended elsewhere, cancelled or changed by somebody: {}", joined(.0.iter().map(ToString::to_string), ", "))]
+    MovedElsewhere(Vec<TopicPartition>),
+    /// A broker has stopped copying replicas to another log directory.
+    #[error("{count} replica{} of broker {broker} did not move; its log says why", if *.count == 1 { "" } else { "s" })]
+    #[non_exhaustive]
+    NotMoved {
+        /// The broker's id.
+        broker: i32,
+        /// The number of replicas.
+        count: usize,
+    },
+    /// A transactional id has no open transaction.
+    #[error("{transactional_id} has no transaction to abort: its state is {state}")]
+    #[non_exhaustive]
+    NoTransaction {
+        /// The transactional id.
+        transactional_id: String,
+        /// The state that its coordinator names.
+        state: String,
+    },
+}
+
+impl From<RequestError> for Error {
+    fn from(error: RequestError) -> Self {
+        Self::Admin(error.into())
+    }
+}
+
+fn joined(items: impl Iterator<Item = String>, separator: &str) -> String {
+    items.collect::<Vec<_>>().join(separator)
+}
+
+/// Returns the results of a request's items, or an error that names all that were refused.
+pub(crate) fn all<K, T>(outcomes: Outcomes<K, T>, name: fn(&K) -> String) -> Result<Vec<(K, T)>, Error> {
+    let (mut done, mut refused) = (Vec::new(), Vec::new());
+    for (item, outcome) in outcomes {
+        match outcome {
+            Ok(result) => done.push((item, result)),
+            Err(refusal) => refused.push((name(&item), refusal)),
+        }
+    }
+    if refused.is_empty() { Ok(done) } else { Err(Error::Refused(refused)) }
+}

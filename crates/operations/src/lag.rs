@@ -1,0 +1,82 @@
+//! How far a group is behind the ends of its partitions.
+
+use std::collections::BTreeMap;
+
+use klamm_client::{Admin, GroupDescription, IsolationLevel, OffsetSpec, TopicPartition};
+
+use crate::Operation;
+use crate::offsets::{GroupOffsets, Offsets};
+
+/// How far a group of any kind is with a partition.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Progress {
+    /// The committed offset; for a share group the first record that is not finished.
+    pub offset: Option<i64>,
+    /// Share groups finish records out of order, so only the broker knows their lag.
+    pub(crate) share_lag: Option<i64>,
+}
+
+impl Progress {
+    /// Returns the lag behind a partition's end offset. It is never negative, though the end may be older
+    /// than the commit.
+    pub fn lag(&self, end: Option<i64>) -> Option<i64> {
+        self.share_lag.or_else(|| Some(end?.saturating_sub(self.offset?).max(0)))
+    }
+}
+
+/// Where a group is in a partition.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Position {
+    /// The partition.
+    pub partition: TopicPartition,
+    /// As in [`Progress`].
+    pub offset: Option<i64>,
+    /// The partition's end offset; `None` if its leader refused to name it.
+    pub end: Option<i64>,
+    /// The records that are left, if that is known.
+    pub lag: Option<i64>,
+}
+
+/// Returns the group's position in each partition that it has a state of.
+#[inline(never)]
+pub fn positions<'a>(admin: &'a Admin, group: &'a GroupDescription) -> Operation<'a, Vec<Position>> {
+    Box::pin(async move {
+        let progress = GroupOffsets::new(admin, &group.id, &group.protocol_type).progress().await?;
+        let mut specs = BTreeMap::new();
+        specs.extend(progress.keys().map(|partition| (partition.clone(), OffsetSpec::Latest)));
+        let listed = admin.list_offsets(&specs, IsolationLevel::ReadUncommitted).await?;
+        let mut ends = Offsets::new();
+        ends.extend(listed.into_iter().filter_map(|(partition, end)| Some((partition, end.ok()?.offset?))));
+        let positions = progress.into_iter().map(|(partition, progress)| {
+            let end = ends.get(&partition).copied();
+            Position { partition, offset: progress.offset, end, lag: progress.lag(end) }
+        });
+        Ok(positions.collect())
+    })
+}
+
+/// Returns the sum of the known lags of each topic.
+pub fn by_topic(positions: &[Position]) -> BTreeMap<&str, i64> {
+    let mut topics = BTreeMap::new();
+    for position in positions {
+        let sum: &mut i64 = topics.entry(&*position.partition.topic).or_default();
+        *sum = sum.saturating_add(position.lag.unwrap_or(0));
+    }
+    topics
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lag_is_the_distance_to_the_end_unless_the_broker_counts_it() {
+        let lag = |offset, share_lag, end| Progress { offset, share_lag }.lag(end);
+        assert_eq!(lag(Some(5), None, Some(18)), Some(13));
+        assert_eq!(lag(Some(20), None, Some(18)), Some(0));
+        assert_eq!(lag(Some(5), Some(2), Some(18)), Some(2));
+        assert_eq!((lag(None, None, Some(18)), lag(Some(5), None, None)), (None, None));
+    }
+}

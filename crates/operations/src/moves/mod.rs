@@ -1,0 +1,277 @@
+//! Moves replicas between brokers: sets the throttles, gives the order, waits, and takes the throttles off.
+//!
+//! The state of a move is in the cluster alone, so a caller that was interrupted can plan again and go on.
+
+pub mod decommission;
+pub mod directories;
+mod throttles;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use klamm_client::{Admin, Outcomes, Reassignment, TopicPartition};
+
+use crate::error::all;
+use crate::placement::Assignment;
+use crate::{Error, Operation};
+
+/// Partitions in one request; the controller refuses much larger ones.
+const BATCH: usize = 1_000;
+/// Between two looks at how far it is.
+const LOOK: Duration = Duration::from_millis(500);
+/// Looks between two counts of bytes, which make brokers walk all they hold.
+const LOOKS_PER_COUNT: u32 = 4;
+
+/// A partition's replicas before and after.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct Move {
+    /// The present replicas.
+    pub before: Vec<i32>,
+    /// The planned replicas, the preferred leader first.
+    pub after: Vec<i32>,
+}
+
+impl Move {
+    /// Returns the brokers that have to copy the partition.
+    pub fn adding(&self) -> impl Iterator<Item = i32> {
+        self.after.iter().copied().filter(|id| !self.before.contains(id))
+    }
+}
+
+/// Moves by partition.
+pub type Moves = BTreeMap<TopicPartition, Move>;
+
+/// Reassignments under way, by partition.
+pub type UnderWay = BTreeMap<TopicPartition, Reassignment>;
+
+/// Is told how far a move is, twice a second. Without one, nobody counts the copied bytes.
+pub type Watcher<'a> = Option<Box<dyn FnMut(Progress) + Send + 'a>>;
+
+/// How far a move is. It displays as `3 of 5 partitions moved, 1.5 of 3.0 MB copied`.
+#[derive(Clone, Copy, Debug)]
+pub struct Progress {
+    noun: &'static str,
+    total: usize,
+    open: usize,
+    /// Bytes that the new replicas have, and that they will have.
+    copied: Option<(u64, u64)>,
+}
+
+impl fmt::Display for Progress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} of {} {} moved", self.total.saturating_sub(self.open), self.total, self.noun)?;
+        match self.copied {
+            Some((copied, all)) if all > 0 => {
+                write!(f, ", {:.1} of {:.1} MB copied", copied as f64 / 1e6, all as f64 / 1e6)
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Returns the moves of the partitions whose replicas differ.
+pub fn between(current: &Assignment, planned: &Assignment) -> Moves {
+    let mut moves = Moves::new();
+    for (partition, after) in planned {
+        if let Some(before) = current.get(partition).filter(|before| *before != after) {
+            moves.insert(partition.clone(), Move { before: before.clone(), after: after.clone() });
+        }
+    }
+    moves
+}
+
+/// Returns the replicas that the partitions will have when the reassignments under way are done.
+pub fn settled(mut current: Assignment, under_way: &UnderWay) -> Assignment {
+    for (partition, reassignment) in under_way {
+        if let Some(replicas) = current.get_mut(partition) {
+            *replicas = reassignment.target();
+        }
+    }
+    current
+}
+
+/// Begins the moves without a throttle, and does not wait for them.
+#[inline(never)]
+pub fn begin<'a>(admin: &'a Admin, moves: &'a Moves) -> Operation<'a, ()> {
+    Box::pin(async move {
+        let moves: Vec<_> = moves.iter().collect();
+        for batch in moves.chunks(BATCH) {
+            let mut targets = BTreeMap::new();
+            targets.extend(batch.iter().map(|&(partition, m)| (partition.clone(), Some(m.after.clone()))));
+            all(admin.alter_partition_reassignments(&targets).await?, ToString::to_string)?;
+        }
+        Ok(())
+    })
+}
+
+/// Begins the moves and waits until they are done, or until `stop` is. `throttle` is in bytes per second.
+///
+/// The throttle is off afterwards, however the wait ends. Dropping the future leaves it on, so use `stop`.
+#[inline(never)]
+pub fn carry_out<'a>(
+    admin: &'a Admin,
+    moves: &'a Moves,
+    throttle: Option<u64>,
+    watcher: Watcher<'a>,
+    stop: BoxFuture<'a, ()>,
+) -> Operation<'a, ()> {
+    Box::pin(async move {
+        let moved = async {
+            if let Some(rate) = throttle {
+                throttles::set(admin, moves, rate).await?;
+            }
+            begin(admin, moves).await?;
+            wait(admin, moves, watcher).await?;
+            check_arrived(admin, moves).await
+        };
+        let ended = tokio::select! {
+            biased;
+            moved = moved => moved,
+            () = stop => Err(Error::Stopped { was_throttled: throttle.is_some() }),
+        };
+        if throttle.is_some() {
+            throttles::clear(admin, moves, &Moves::new()).await?;
+        }
+        ended
+    })
+}
+
+/// Takes back reassignments, and returns the outcome of each. Call [`clear_throttles`] afterwards.
+#[inline(never)]
+pub fn cancel<'a>(admin: &'a Admin, under_way: &UnderWay) -> Operation<'a, Outcomes<TopicPartition, ()>> {
+    let mut targets = BTreeMap::new();
+    targets.extend(under_way.keys().map(|partition| (partition.clone(), None)));
+    Box::pin(async move { Ok(admin.alter_partition_reassignments(&targets).await?) })
+}
+
+/// Takes off the throttles of reassignments that have ended, since the program that set them may be gone. A
+/// throttle that another move is still under stays.
+#[inline(never)]
+pub fn clear_throttles<'a>(admin: &'a Admin, ended: &'a UnderWay) -> Operation<'a, ()> {
+    Box::pin(async move {
+        let rest = as_moves(&admin.list_partition_reassignments(None).await?);
+        let rest = throttles::throttled(admin, rest).await?;
+        throttles::clear(admin, &as_moves(ended), &rest).await
+    })
+}
+
+/// Returns reassignments as the moves that they were begun as.
+fn as_moves(under_way: &UnderWay) -> Moves {
+    let mut moves = Moves::new();
+    for (partition, reassignment) in under_way {
+        let before = reassignment.replicas.iter().copied().filter(|id| !reassignment.adding.contains(id));
+        moves.insert(partition.clone(), Move { before: before.collect(), after: reassignment.target() });
+    }
+    moves
+}
+
+/// Waits until none of these partitions moves any more.
+async fn wait(admin: &Admin, moves: &Moves, mut watcher: Watcher<'_>) -> Result<(), Error> {
+    let mut copied = None;
+    for look in 0u32.. {
+        let under_way = admin.list_partition_reassignments(None).await?;
+        let open = under_way.keys().filter(|partition| moves.contains_key(partition)).count();
+        if open == 0 {
+            break;
+        }
+        if look.is_multiple_of(LOOKS_PER_COUNT) && watcher.is_some() {
+            copied = Some(copied_bytes(admin, moves).await);
+        }
+        if let Some(watcher) = &mut watcher {
+            watcher(Progress { noun: "partitions", total: moves.len(), open, copied });
+        }
+        tokio::time::sleep(LOOK).await;
+    }
+    Ok(())
+}
+
+/// Bytes that the new replicas have, and that they will have.
+async fn copied_bytes(admin: &Admin, moves: &Moves) -> (u64, u64) {
+    let mut sizes: BTreeMap<(i32, TopicPartition), u64> = BTreeMap::new();
+    for broker in brokers(moves) {
+        // A broker that is down has copied nothing that could be counted.
+        let Ok(directories) = admin.describe_log_dirs(broker).await else { continue };
+        for replica in directories.into_iter().flat_map(|directory| directory.replicas) {
+            sizes.insert((broker, replica.partition), u64::try_from(replica.size_bytes).unwrap_or(0));
+        }
+    }
+    let size = |broker: i32, partition: &TopicPartition| {
+        sizes.get(&(broker, partition.clone())).copied().unwrap_or(0)
+    };
+    let (mut copied, mut all) = (0, 0);
+    for (partition, m) in moves {
+        let whole = m.before.iter().map(|id| size(*id, partition)).max().unwrap_or(0);
+        for id in m.adding() {
+            copied += size(id, partition).min(whole);
+            all += whole;
+        }
+    }
+    (copied, all)
+}
+
+/// A move may have ended because somebody cancelled it.
+async fn check_arrived(admin: &Admin, moves: &Moves) -> Result<(), Error> {
+    let names: Vec<String> = topics(moves).into_iter().map(str::to_owned).collect();
+    let outcomes = admin.describe_topics(names).await?;
+    let mut astray = Vec::new();
+    // A topic that was deleted meanwhile has no replicas in a wrong place.
+    for topic in outcomes.into_iter().filter_map(|(_, topic)| topic.ok()) {
+        for partition in &topic.partitions {
+            let (name, replicas) = (TopicPartition::new(&topic.name, partition.index), &partition.replicas);
+            let is_there =
+                |m: &Move| m.after.len() == replicas.len() && m.after.iter().all(|id| replicas.contains(id));
+            if !moves.get(&name).is_none_or(is_there) {
+                astray.push(name);
+            }
+        }
+    }
+    if astray.is_empty() { Ok(()) } else { Err(Error::MovedElsewhere(astray)) }
+}
+
+fn topics(moves: &Moves) -> BTreeSet<&str> {
+    let mut topics = BTreeSet::new();
+    topics.extend(moves.keys().map(|partition| &*partition.topic));
+    topics
+}
+
+fn brokers(moves: &Moves) -> BTreeSet<i32> {
+    let mut brokers = BTreeSet::new();
+    brokers.extend(moves.values().flat_map(|m| m.before.iter().chain(&m.after)).copied());
+    brokers
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    pub(super) fn assignment(partitions: &[(&str, i32, &[i32])]) -> Assignment {
+        let entry = |(topic, index, replicas): &(&str, i32, &[i32])| {
+            (TopicPartition::new(topic, *index), replicas.to_vec())
+        };
+        partitions.iter().map(entry).collect()
+    }
+
+    #[test]
+    fn only_what_changes_is_moved() {
+        let current = assignment(&[("a", 0, &[1, 2]), ("a", 1, &[2, 1]), ("b", 0, &[1])]);
+        let planned = assignment(&[("a", 0, &[1, 2]), ("a", 1, &[1, 2]), ("b", 0, &[3]), ("c", 0, &[1])]);
+        let moves = between(&current, &planned);
+        assert_eq!(moves.keys().map(ToString::to_string).collect::<Vec<_>>(), ["a-1", "b-0"]);
+        let adding = |m: &Move| m.adding().collect::<Vec<_>>();
+        assert_eq!(moves.values().map(adding).collect::<Vec<_>>(), [vec![], vec![3]]);
+    }
+
+    #[test]
+    fn progress_is_said_in_partitions_and_bytes() {
+        let progress = |total, open, copied| Progress { noun: "partitions", total, open, copied }.to_string();
+        assert_eq!(progress(5, 2, None), "3 of 5 partitions moved");
+        assert_eq!(
+            progress(5, 2, Some((1_500_000, 3_000_000))),
+            "3 of 5 partitions moved, 1.5 of 3.0 MB copied"
+        );
+        assert_eq!(progress(1, 2, Some((0, 0))), "0 of 1 partitions moved");
+    }
+}

@@ -1,0 +1,101 @@
+//! The offsets of a group. Share groups have requests of their own, and look like any other group here.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use klamm_client::{Admin, GroupOffset, Outcomes, TopicPartition};
+
+use crate::lag::Progress;
+use crate::{Error, Operation};
+
+/// The kind and the protocol type of share groups.
+const SHARE: &str = "share";
+
+/// An offset for each partition.
+pub type Offsets = BTreeMap<TopicPartition, i64>;
+
+/// A group whose offsets are looked at or changed.
+#[derive(Clone, Copy)]
+pub struct GroupOffsets<'a> {
+    admin: &'a Admin,
+    group: &'a str,
+    is_share: bool,
+}
+
+impl<'a> GroupOffsets<'a> {
+    /// Returns a group whose protocol type is known from a listing or a description.
+    pub fn new(admin: &'a Admin, group: &'a str, protocol_type: &str) -> Self {
+        Self { admin, group, is_share: protocol_type == SHARE }
+    }
+
+    /// Looks up the group's kind. A group that does not exist yet counts as a consumer group.
+    #[inline(never)]
+    pub fn of(admin: &'a Admin, group: &'a str) -> Operation<'a, Self> {
+        Box::pin(async move {
+            let listed = admin.list_groups(&[], &[]).await?;
+            let is_share = listed.iter().any(|it| it.id == group && it.kind.eq_ignore_ascii_case(SHARE));
+            Ok(Self { admin, group, is_share })
+        })
+    }
+
+    /// Returns the partitions that the group has a state of, also those that it has yet to begin.
+    #[inline(never)]
+    pub fn progress(self) -> Operation<'a, BTreeMap<TopicPartition, Progress>> {
+        Box::pin(async move {
+            let mut progress = BTreeMap::new();
+            if self.is_share {
+                for (partition, it) in self.admin.list_share_group_offsets(self.group).await? {
+                    progress.insert(partition, Progress { offset: it.start_offset, share_lag: it.lag });
+                }
+            } else {
+                for (partition, it) in self.admin.list_group_offsets(self.group, None).await? {
+                    progress.insert(partition, Progress { offset: Some(it.offset), share_lag: None });
+                }
+            }
+            Ok(progress)
+        })
+    }
+
+    /// Returns the committed offsets, or where a share group begins.
+    #[inline(never)]
+    pub fn list(self) -> Operation<'a, Offsets> {
+        Box::pin(async move {
+            let progress = self.progress().await?;
+            let mut offsets = Offsets::new();
+            offsets.extend(progress.into_iter().filter_map(|(partition, it)| Some((partition, it.offset?))));
+            Ok(offsets)
+        })
+    }
+
+    /// Sets offsets. The cluster refuses that while the group has members.
+    #[inline(never)]
+    pub fn alter(self, offsets: Offsets) -> Operation<'a, Outcomes<TopicPartition, ()>> {
+        Box::pin(async move {
+            if self.is_share {
+                return Ok(self.admin.alter_share_group_offsets(self.group, &offsets).await?);
+            }
+            let mut commits = BTreeMap::new();
+            commits
+                .extend(offsets.into_iter().map(|(partition, offset)| (partition, GroupOffset::new(offset))));
+            Ok(self.admin.alter_group_offsets(self.group, &commits).await?)
+        })
+    }
+
+    /// Deletes offsets, and returns the outcomes by the name of the partition. A share group forgets whole
+    /// topics only, so its outcomes are by topic.
+    #[inline(never)]
+    pub fn delete(self, partitions: &'a [TopicPartition]) -> Operation<'a, Outcomes<String, ()>> {
+        Box::pin(async move {
+            if !self.is_share {
+                let outcomes = self.admin.delete_group_offsets(self.group, partitions).await?;
+                return Ok(outcomes.into_iter().map(|(name, outcome)| (name.to_string(), outcome)).collect());
+            }
+            let mut topics = BTreeSet::new();
+            topics.extend(partitions.iter().map(|partition| partition.topic.to_string()));
+            let mut known = self.progress().await?.into_keys();
+            if let Some(spared) = known.find(|it| topics.contains(&*it.topic) && !partitions.contains(it)) {
+                return Err(Error::PartOfTopic(spared));
+            }
+            Ok(self.admin.delete_share_group_offsets(self.group, topics).await?)
+        })
+    }
+}
