@@ -7,7 +7,6 @@
 mod acl;
 mod advice;
 mod arguments;
-mod base64;
 mod broker;
 mod cert;
 mod cli;

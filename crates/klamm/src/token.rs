@@ -1,12 +1,12 @@
 //! `klamm token`: delegation tokens. Only `create` prints a token's password.
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use clap::{Args, Subcommand};
 use klamm_client::{Admin, DelegationToken, NewDelegationToken, Principal};
 use klamm_operations::time::{format_time, parse_duration};
 use serde_json::{Value, json};
 
 use crate::arguments::principal;
-use crate::base64;
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::Output;
@@ -118,7 +118,7 @@ impl Create {
             max_lifetime_ms: self.max_life,
         };
         let token = self.connection.admin()?.create_delegation_token(&new).await?;
-        let (id, hmac) = (&token.id, base64::encode(&token.hmac));
+        let (id, hmac) = (&token.id, BASE64_STANDARD.encode(&token.hmac));
         if self.json {
             let mut document = as_json(&token);
             document["hmac"] = hmac.into();

@@ -3,7 +3,8 @@
 //!
 //! A key or value that is no UTF-8 comes as Base64, in a field whose name ends in `_base64`.
 
-use crate::base64;
+use base64::prelude::{BASE64_STANDARD, Engine};
+
 use crate::consume::record::{Consumed, TimestampSource};
 use crate::printable::{has_late_control, printable_json};
 
@@ -53,7 +54,7 @@ fn write_bytes(out: &mut Vec<u8>, name: &str, bytes: Option<&[u8]>) {
             write_text(out, text);
         }
         Some((bytes, Err(_))) => {
-            let coded = base64::encode(bytes);
+            let coded = BASE64_STANDARD.encode(bytes);
             out.extend_from_slice(format!("\"{name}_base64\":\"{coded}\"").as_bytes());
         }
     }

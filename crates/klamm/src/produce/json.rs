@@ -7,11 +7,20 @@
 
 use std::collections::BTreeMap;
 
+use base64::Engine;
+use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use klamm_operations::time;
 use serde_json::value::RawValue;
 
-use crate::base64;
 use crate::produce::record::{Header, NewRecord};
+
+/// Padding may be left out.
+const BASE64: GeneralPurpose = GeneralPurpose::new(
+    &base64::alphabet::STANDARD,
+    GeneralPurposeConfig::new()
+        .with_decode_padding_mode(DecodePaddingMode::Indifferent)
+        .with_decode_allow_trailing_bits(true),
+);
 
 /// The fields of an object, each as it is written.
 type Fields<'l> = BTreeMap<String, &'l RawValue>;
@@ -98,7 +107,7 @@ fn take_bytes(
         }
         (Some(value), None) => Ok(Some(value.get().as_bytes().to_vec())),
         (None, Some(value)) => {
-            let decoded = text_of(value).and_then(|text| base64::decode(&text));
+            let decoded = text_of(value).and_then(|text| BASE64.decode(&*text).ok());
             decoded.map(Some).ok_or_else(|| wrong(coded, "Base64", value))
         }
         (None, None) => Ok(None),
@@ -221,6 +230,22 @@ mod tests {
         for (line, message) in table {
             let error = parse(line.as_bytes()).unwrap_err().to_string();
             assert!(error.contains(message), "{line}: {error}");
+        }
+    }
+
+    #[test]
+    fn base64_needs_no_padding() {
+        for (plain, coded) in [("", ""), ("f", "Zg=="), ("fo", "Zm8="), ("foo", "Zm9v"), ("foob", "Zm9vYg==")]
+        {
+            assert_eq!(BASE64.decode(coded).unwrap(), plain.as_bytes());
+            assert_eq!(BASE64.decode(coded.trim_end_matches('=')).unwrap(), plain.as_bytes());
+        }
+    }
+
+    #[test]
+    fn what_is_no_base64_is_refused() {
+        for text in ["A", "AB=C", "A===", "a b=", "ä"] {
+            assert!(BASE64.decode(text).is_err(), "{text}");
         }
     }
 }
