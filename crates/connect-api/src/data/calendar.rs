@@ -1,7 +1,17 @@
 //! Days and times in UTC by the Gregorian calendar.
+//!
+//! jiff ends at the year 9999, and Java's dates do not. The calendar repeats every 400 years, so jiff computes
+//! within the 400 years from 1970 on, and whole periods are added.
+
+use jiff::SignedDuration;
+use jiff::civil::{Date, date};
 
 /// Milliseconds of a day.
 pub const DAY_MS: i64 = 86_400_000;
+
+const EPOCH: Date = date(1970, 1, 1);
+const PERIOD_YEARS: i64 = 400;
+const PERIOD_DAYS: i64 = 146_097;
 
 /// A moment in UTC as people write it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,18 +67,11 @@ impl Civil {
 /// The moment this many milliseconds after the beginning of 1970.
 pub fn civil_from_ms(ms: i64) -> Civil {
     let (days, of_day) = (ms.div_euclid(DAY_MS), ms.rem_euclid(DAY_MS));
-    // Years begin in March here, so that the leap day is a year's last one.
-    let shifted = days + 719_468;
-    let era = shifted.div_euclid(146_097);
-    let of_era = shifted.rem_euclid(146_097);
-    let year_of_era = (of_era - of_era / 1460 + of_era / 36_524 - of_era / 146_096) / 365;
-    let of_year = of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let month_from_march = (5 * of_year + 2) / 153;
-    let month = if month_from_march < 10 { month_from_march + 3 } else { month_from_march - 9 };
+    let day = EPOCH + SignedDuration::from_hours(days.rem_euclid(PERIOD_DAYS) * 24);
     Civil {
-        year: year_of_era + era * 400 + i64::from(month <= 2),
-        month: month as u32,
-        day: (of_year - (153 * month_from_march + 2) / 5 + 1) as u32,
+        year: i64::from(day.year()) + days.div_euclid(PERIOD_DAYS) * PERIOD_YEARS,
+        month: day.month() as u32,
+        day: day.day() as u32,
         hour: (of_day / 3_600_000) as u32,
         minute: (of_day / 60_000 % 60) as u32,
         second: (of_day / 1000 % 60) as u32,
@@ -84,16 +87,25 @@ pub fn ms_from_civil(year: i64, month: i64, day: i64, [hour, minute, second, ms]
 }
 
 fn days_from_civil(year: i64, month: i64, day: i64) -> i64 {
-    let (year, month) = (year + (month - 1).div_euclid(12), (month - 1).rem_euclid(12) + 1);
-    let year = year - i64::from(month <= 2);
-    let (era, year_of_era) = (year.div_euclid(400), year.rem_euclid(400));
-    let of_year = (153 * (if month > 2 { month - 3 } else { month + 9 }) + 2) / 5 + day - 1;
-    era * 146_097 + year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + of_year - 719_468
+    let (years, month) = (year - 1970 + (month - 1).div_euclid(12), (month - 1).rem_euclid(12) + 1);
+    let first = date(1970 + years.rem_euclid(PERIOD_YEARS) as i16, month as i8, 1);
+    years.div_euclid(PERIOD_YEARS) * PERIOD_DAYS + first.duration_since(EPOCH).as_hours() / 24 + day - 1
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn years_beyond_9999_are_those_of_java() {
+        let day = |ms| Some(civil_from_ms(ms)).map(|at| (at.year, at.month, at.day, at.weekday_name()));
+        assert_eq!(day(i64::MAX), Some((292_278_994, 8, 17, "Sunday")));
+        assert_eq!(day(i64::MIN), Some((-292_275_055, 5, 16, "Sunday")));
+        assert_eq!(ms_from_civil(292_278_994, 8, 17, [7, 12, 55, 807]), i64::MAX);
+        assert_eq!(ms_from_civil(10_000, 1, 1, [0; 4]), 253_402_300_800_000);
+        assert_eq!(ms_from_civil(1, 1, 1, [0; 4]), -62_135_596_800_000);
+        assert_eq!(ms_from_civil(1970, 0, 32, [0; 4]), 0);
+    }
 
     #[test]
     fn there_and_back() {
