@@ -36,12 +36,7 @@ impl Export {
         let all = std::env::vars_os()
             .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
         let export = Variables(all.filter(|(_, value)| !value.is_empty()).collect()).export();
-        let export = export.inspect_err(|error| tracing::warn!("OpenTelemetry is off: {error}")).ok()??;
-        if !cfg!(feature = "opentelemetry") {
-            tracing::warn!("OpenTelemetry is off: build klamm with `--features opentelemetry`");
-            return None;
-        }
-        Some(export)
+        export.inspect_err(|error| tracing::warn!("OpenTelemetry is off: {error}")).ok()?
     }
 
     /// Exports on a thread of its own until the process ends.

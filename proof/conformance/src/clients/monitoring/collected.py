@@ -1,4 +1,4 @@
-"""OpenTelemetry's own message definitions read a node's exports. Prints a reason to skip, if any."""
+"""OpenTelemetry's own message definitions read a node's exports."""
 
 import subprocess
 import sys
@@ -44,9 +44,6 @@ variables = {
 command = [klamm, "start", "--stop-with-stdin", "--config", sys.argv[7]]
 node = subprocess.Popen(command, env=variables, stdin=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
 for line in node.stderr:
-    if "--features" in line:
-        print("the binary lacks the feature opentelemetry")
-        sys.exit()
     if "is ready" in line:
         break
 

@@ -27,10 +27,7 @@ fn prometheus(stage: &Stage<'_>) -> Verdict {
 
 fn opentelemetry(stage: &Stage<'_>) -> Verdict {
     klamm_peers::python::add_opentelemetry(stage.peers.python()?).map_err(Fault::Skipped)?;
-    match with_nodes(stage, 1, include_str!("collected.py"))?.trim() {
-        "" => Ok(()),
-        reason => Err(Fault::Skipped(reason.to_owned())),
-    }
+    with_nodes(stage, 1, include_str!("collected.py")).map(drop)
 }
 
 /// Runs a script with the binary, the bootstrap servers, four free ports and the files of formatted nodes.
