@@ -49,7 +49,7 @@ mod units;
 mod user;
 
 use std::future::Future;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -111,6 +111,12 @@ fn run(command: &Command, verbose: u8) -> Result<(), Failure> {
 
 /// Client commands run on one thread: they wait more than they compute.
 fn block_on(command: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
+    block_on_erased(pin!(command))
+}
+
+/// The runtime's loop is generic over its future. This way it is compiled once, and not for each command.
+#[inline(never)]
+fn block_on_erased(command: Pin<&mut dyn Future<Output = Result<(), Failure>>>) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -119,8 +125,15 @@ fn block_on(command: impl Future<Output = Result<(), Failure>>) -> Result<(), Fa
 }
 
 /// Tells a person who waits that it is the cluster that takes so long.
-async fn noting_delay<T>(command: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-    let mut command = pin!(command);
+fn noting_delay<'a, T: 'a>(
+    command: impl Future<Output = Result<T, Failure>> + 'a,
+) -> impl Future<Output = Result<T, Failure>> {
+    noting_delay_erased(Box::pin(command))
+}
+
+async fn noting_delay_erased<T>(
+    mut command: Pin<Box<dyn Future<Output = Result<T, Failure>> + '_>>,
+) -> Result<T, Failure> {
     let mut line = ProgressLine::new(true);
     loop {
         tokio::select! {

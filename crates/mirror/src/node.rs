@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use klamm_connect::{Background, DedicatedListener, DedicatedNode, DedicatedWorker, Error, Plugins};
 use tokio::time::sleep;
 
@@ -24,33 +25,41 @@ impl Node {
     /// `host:port` for `/metrics`.
     ///
     /// Only wrong settings are an error. Clusters that don't answer are retried in the background.
-    pub async fn start(file: &MirrorFile, targets: &[String], listen: Option<&str>) -> Result<Self, Error> {
-        let mut flows = Vec::new();
-        for (source, target) in file.pairs(targets) {
-            if file.has_worker(source, target)? {
-                flows.push(file.flow(source, target)?);
+    #[inline(never)]
+    pub fn start<'a>(
+        file: &'a MirrorFile,
+        targets: &'a [String],
+        listen: Option<&'a str>,
+    ) -> BoxFuture<'a, Result<Self, Error>> {
+        Box::pin(async move {
+            let mut flows = Vec::new();
+            for (source, target) in file.pairs(targets) {
+                if file.has_worker(source, target)? {
+                    flows.push(file.flow(source, target)?);
+                }
             }
-        }
-        if flows.is_empty() {
-            return Err(Error::config(
-                "no flow has one of these clusters as its target; set SOURCE->TARGET.enabled=true",
-            ));
-        }
-        flows.iter().try_for_each(|flow| check(file, flow))?;
-        let mut node =
-            Self::over(file, flows.iter().map(|flow| worker(file, flow)).collect(), listen).await?;
-        if node.url().is_some() {
-            for flow in flows.iter().filter(|flow| flow.is_on("enabled")) {
-                let observing = observe(Observer::new(flow)?, Arc::clone(&node.statuses));
-                node.observers.push(Background::spawn(Box::pin(observing)));
+            if flows.is_empty() {
+                return Err(Error::config(
+                    "no flow has one of these clusters as its target; set SOURCE->TARGET.enabled=true",
+                ));
             }
-        }
-        Ok(node)
+            flows.iter().try_for_each(|flow| check(file, flow))?;
+            let mut node =
+                Self::over(file, flows.iter().map(|flow| worker(file, flow)).collect(), listen).await?;
+            if node.url().is_some() {
+                for flow in flows.iter().filter(|flow| flow.is_on("enabled")) {
+                    let observing = observe(Observer::new(flow)?, Arc::clone(&node.statuses));
+                    node.observers.push(Background::spawn(Box::pin(observing)));
+                }
+            }
+            Ok(node)
+        })
     }
 
     /// Starts a node without workers, which serves the statuses that [`Node::publish`] is given.
-    pub async fn metrics_only(file: &MirrorFile, listen: &str) -> Result<Self, Error> {
-        Self::over(file, Vec::new(), Some(listen)).await
+    #[inline(never)]
+    pub fn metrics_only<'a>(file: &'a MirrorFile, listen: &'a str) -> BoxFuture<'a, Result<Self, Error>> {
+        Box::pin(async move { Self::over(file, Vec::new(), Some(listen)).await })
     }
 
     /// Shows a flow's status in `/metrics`.
@@ -73,8 +82,11 @@ impl Node {
     }
 
     /// Stores the offsets of all copied records, and hands the tasks to the other nodes.
-    pub async fn stop(self) {
-        self.workers.stop().await;
+    #[inline(never)]
+    pub fn stop(self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            self.workers.stop().await;
+        })
     }
 
     async fn over(

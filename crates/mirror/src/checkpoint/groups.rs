@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use futures_util::future::BoxFuture;
 use futures_util::future::join_all;
 use klamm_client::{Admin, AdminError, ErrorCode, GroupOffset, TopicPartition};
 use klamm_connect::{Context, Error};
@@ -22,31 +23,41 @@ pub enum GroupSync {
 }
 
 /// Commits a group's checkpoints on the target. No offset moves backwards.
-pub async fn sync_group(target: &Admin, group: &str, checkpoints: &Checkpoints) -> Result<GroupSync, Error> {
-    let (current, mut ahead) = (committed(target, group).await?, Committed::new());
-    for checkpoint in checkpoints.of_group(group) {
-        let (offset, metadata) = (checkpoint.offsets.downstream, checkpoint.metadata.clone());
-        if current.get(&checkpoint.partition).is_none_or(|it| it.offset < offset) {
-            ahead.insert(checkpoint.partition.clone(), GroupOffset { offset, leader_epoch: None, metadata });
+#[inline(never)]
+pub fn sync_group<'a>(
+    target: &'a Admin,
+    group: &'a str,
+    checkpoints: &'a Checkpoints,
+) -> BoxFuture<'a, Result<GroupSync, Error>> {
+    Box::pin(async move {
+        let (current, mut ahead) = (committed(target, group).await?, Committed::new());
+        for checkpoint in checkpoints.of_group(group) {
+            let (offset, metadata) = (checkpoint.offsets.downstream, checkpoint.metadata.clone());
+            if current.get(&checkpoint.partition).is_none_or(|it| it.offset < offset) {
+                ahead.insert(
+                    checkpoint.partition.clone(),
+                    GroupOffset { offset, leader_epoch: None, metadata },
+                );
+            }
         }
-    }
-    let (mut moved, failed) = (0, format!("cannot commit the offsets of group {group}"));
-    if ahead.is_empty() {
-        return Ok(GroupSync::Moved(0));
-    }
-    let outcomes: Vec<_> = match target.alter_group_offsets(group, &ahead).await {
-        Err(AdminError::Refused { refusal, .. }) => vec![Err(refusal)],
-        answer => answer.context(&failed)?.into_iter().map(|(_, outcome)| outcome).collect(),
-    };
-    for outcome in outcomes {
-        match outcome.as_ref().map_err(|refusal| refusal.code) {
-            Err(ErrorCode::UNKNOWN_MEMBER_ID) => return Ok(GroupSync::Active),
-            // Checkpoints outlive their topics.
-            Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {}
-            _ => moved += outcome.map(|()| 1).context(&failed)?,
+        let (mut moved, failed) = (0, format!("cannot commit the offsets of group {group}"));
+        if ahead.is_empty() {
+            return Ok(GroupSync::Moved(0));
         }
-    }
-    Ok(GroupSync::Moved(moved))
+        let outcomes: Vec<_> = match target.alter_group_offsets(group, &ahead).await {
+            Err(AdminError::Refused { refusal, .. }) => vec![Err(refusal)],
+            answer => answer.context(&failed)?.into_iter().map(|(_, outcome)| outcome).collect(),
+        };
+        for outcome in outcomes {
+            match outcome.as_ref().map_err(|refusal| refusal.code) {
+                Err(ErrorCode::UNKNOWN_MEMBER_ID) => return Ok(GroupSync::Active),
+                // Checkpoints outlive their topics.
+                Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {}
+                _ => moved += outcome.map(|()| 1).context(&failed)?,
+            }
+        }
+        Ok(GroupSync::Moved(moved))
+    })
 }
 
 /// Returns the source's groups that commit offsets, sorted.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use futures_util::future::BoxFuture;
 use klamm_client::TopicPartition;
 use klamm_connect::Error;
 
@@ -20,10 +21,13 @@ struct Group {
 
 impl Checkpoints {
     /// Reads the topic. It is on the target, so this works after the source is lost.
-    pub async fn read(flow: &Flow) -> Result<Self, Error> {
-        let mut checkpoints = Self::default();
-        checkpoints.follow(&mut Tail::new(flow, Side::Target, flow.checkpoints_topic())?).await?;
-        Ok(checkpoints)
+    #[inline(never)]
+    pub fn read(flow: &Flow) -> BoxFuture<'_, Result<Self, Error>> {
+        Box::pin(async move {
+            let mut checkpoints = Self::default();
+            checkpoints.follow(&mut Tail::new(flow, Side::Target, flow.checkpoints_topic())?).await?;
+            Ok(checkpoints)
+        })
     }
 
     /// Returns the groups that have checkpoints.

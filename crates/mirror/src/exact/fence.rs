@@ -1,5 +1,6 @@
 //! Stops producers on the old side of a fail-over. Their open transactions can still end.
 
+use futures_util::future::LocalBoxFuture;
 use klamm_connect::Error;
 use klamm_metadata::mirror_state::{MIRROR_STATE, MirrorRole};
 
@@ -52,30 +53,35 @@ impl Mirror {
 
     /// Takes back the fences of a promotion that gave up, and returns the topics that take writes again. A
     /// topic whose copy is promoted stays fenced.
-    pub async fn cancel_promotion(&self) -> Result<Vec<String>, Error> {
-        let surveys = self.surveys().await?;
-        let mut lifted = Vec::new();
-        for name in self.copied_topics(&surveys) {
-            let (source, copy) = (&surveys.source.topics[name], &surveys.target.topics[name]);
-            let changes = if source
-                .state
-                .as_ref()
-                .is_some_and(|it| it.role == MirrorRole::Fenced && it.peer_topic_id == copy.topic.id)
-            {
-                vec![unset(MIRROR_STATE)]
-            } else if has_fence(&source.configs) {
-                let kept = describe_one(&self.target, name).await?;
-                FENCE
-                    .map(|(name, _)| kept.get(name).map_or_else(|| unset(name), |it| set(name, &it.value)))
-                    .into()
-            } else {
-                continue;
-            };
-            // The new epoch fails a promotion that is still running.
-            self.set_role(&surveys, Pair { source, copy }, MirrorRole::Copy).await?;
-            self.source.alter(name, changes, false).await?;
-            lifted.push(name.to_owned());
-        }
-        Ok(lifted)
+    #[inline(never)]
+    pub fn cancel_promotion(&self) -> LocalBoxFuture<'_, Result<Vec<String>, Error>> {
+        Box::pin(async move {
+            let surveys = self.surveys().await?;
+            let mut lifted = Vec::new();
+            for name in self.copied_topics(&surveys) {
+                let (source, copy) = (&surveys.source.topics[name], &surveys.target.topics[name]);
+                let changes = if source
+                    .state
+                    .as_ref()
+                    .is_some_and(|it| it.role == MirrorRole::Fenced && it.peer_topic_id == copy.topic.id)
+                {
+                    vec![unset(MIRROR_STATE)]
+                } else if has_fence(&source.configs) {
+                    let kept = describe_one(&self.target, name).await?;
+                    FENCE
+                        .map(|(name, _)| {
+                            kept.get(name).map_or_else(|| unset(name), |it| set(name, &it.value))
+                        })
+                        .into()
+                } else {
+                    continue;
+                };
+                // The new epoch fails a promotion that is still running.
+                self.set_role(&surveys, Pair { source, copy }, MirrorRole::Copy).await?;
+                self.source.alter(name, changes, false).await?;
+                lifted.push(name.to_owned());
+            }
+            Ok(lifted)
+        })
     }
 }

@@ -3,6 +3,7 @@
 
 use std::convert::Infallible;
 
+use futures_util::future::LocalBoxFuture;
 use tokio::time::sleep;
 
 use super::Mirror;
@@ -13,19 +14,23 @@ use crate::{FlowStatus, Node};
 
 impl Mirror {
     /// Keeps the flow's metrics and status in a node's `/metrics`, until the future is dropped.
-    pub async fn publish_metrics(&self, node: &Node) -> Infallible {
-        node.expose(self.metrics.clone());
-        loop {
-            let status = self.report().await.map(|report| report.status);
-            let status = status.unwrap_or_else(|error| FlowStatus::unknown(&self.flow, &error));
-            let is_in_use = self.is_enabled() || !status.topics.is_empty() || !self.progress.all().is_empty();
-            node.publish(if is_in_use {
-                status
-            } else {
-                FlowStatus { flow: status.flow, ..FlowStatus::default() }
-            });
-            sleep(STATUS_INTERVAL).await;
-        }
+    #[inline(never)]
+    pub fn publish_metrics<'a>(&'a self, node: &'a Node) -> LocalBoxFuture<'a, Infallible> {
+        Box::pin(async move {
+            node.expose(self.metrics.clone());
+            loop {
+                let status = self.report().await.map(|report| report.status);
+                let status = status.unwrap_or_else(|error| FlowStatus::unknown(&self.flow, &error));
+                let is_in_use =
+                    self.is_enabled() || !status.topics.is_empty() || !self.progress.all().is_empty();
+                node.publish(if is_in_use {
+                    status
+                } else {
+                    FlowStatus { flow: status.flow, ..FlowStatus::default() }
+                });
+                sleep(STATUS_INTERVAL).await;
+            }
+        })
     }
 
     pub(super) fn count_fetched(&self, route: &Route, copied: Copied) {

@@ -36,6 +36,7 @@ mod topics;
 use std::convert::Infallible;
 use std::sync::Arc;
 
+use futures_util::future::LocalBoxFuture;
 use klamm_connect::{Error, now_ms};
 pub use klamm_metadata::mirror_state::MirrorRole;
 use klamm_net::{Network, TcpNetwork};
@@ -124,15 +125,18 @@ impl Mirror {
     }
 
     /// Mirrors until the future is dropped. Every failure is logged and tried again.
-    pub async fn run(self: &Arc<Self>) -> Infallible {
-        tokio::select! {
-            biased;
-            never = self.follow_topics(Removals::Followed) => never,
-            never = self.follow_offsets() => never,
-            never = self.follow_configs() => never,
-            never = self.follow_acls() => never,
-            never = self.record_progress() => never,
-        }
+    #[inline(never)]
+    pub fn run(self: &Arc<Self>) -> LocalBoxFuture<'_, Infallible> {
+        Box::pin(async move {
+            tokio::select! {
+                biased;
+                never = self.follow_topics(Removals::Followed) => never,
+                never = self.follow_offsets() => never,
+                never = self.follow_configs() => never,
+                never = self.follow_acls() => never,
+                never = self.record_progress() => never,
+            }
+        })
     }
 
     fn now_ms(&self) -> i64 {

@@ -12,6 +12,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::LocalBoxFuture;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use klamm_connect::{Context, Error};
 use klamm_metadata::mirror_state::{MirrorRole, MirrorState};
@@ -39,52 +40,60 @@ pub struct Promotion {
 
 impl Mirror {
     /// Returns the roles of the target's topics that are, or were, copies of this flow's source.
-    pub async fn roles(&self) -> Result<Vec<MirrorRole>, Error> {
-        let survey = self.target.survey(&self.flow, None).await?;
-        let owned = survey.topics.values().filter(|topic| self.owns(topic));
-        Ok(owned.filter_map(TopicView::role).filter(|role| *role != MirrorRole::Fenced).collect())
+    #[inline(never)]
+    pub fn roles(&self) -> LocalBoxFuture<'_, Result<Vec<MirrorRole>, Error>> {
+        Box::pin(async move {
+            let survey = self.target.survey(&self.flow, None).await?;
+            let owned = survey.topics.values().filter(|topic| self.owns(topic));
+            Ok(owned.filter_map(TopicView::role).filter(|role| *role != MirrorRole::Fenced).collect())
+        })
     }
 
     /// Promotes the flow's copies, and reports what they lack. It needs no running mirror.
-    pub async fn promote(self: &Arc<Self>, promotion: Promotion) -> Result<Report, Error> {
-        let Promotion { force, reverse, timeout } = promotion;
-        let roles = retry(timeout, async || self.roles().await).await?;
-        let surveys = self.surveys().await;
-        if let (Ok(surveys), true) = (&surveys, reverse) {
-            self.check_reversible(surveys).await?;
-        }
-        let mut problems = Vec::new();
-        let mut drained = None;
-        if roles.iter().any(|role| matches!(role, MirrorRole::Copy | MirrorRole::Truncating)) {
-            let draining =
-                async { self.drain(surveys.as_ref().map_err(Clone::clone)?, timeout, &mut problems).await };
-            match draining.await {
-                Ok(surveys) => drained = Some(surveys),
-                Err(error) if !force => return Err(error),
-                Err(error) => {
-                    if let Ok(surveys) = &surveys {
-                        problems.push(error.to_string());
-                        problems
-                            .extend(self.fence_sources(surveys).await.err().map(|error| error.to_string()));
+    #[inline(never)]
+    pub fn promote(self: &Arc<Self>, promotion: Promotion) -> LocalBoxFuture<'_, Result<Report, Error>> {
+        Box::pin(async move {
+            let Promotion { force, reverse, timeout } = promotion;
+            let roles = retry(timeout, async || self.roles().await).await?;
+            let surveys = self.surveys().await;
+            if let (Ok(surveys), true) = (&surveys, reverse) {
+                self.check_reversible(surveys).await?;
+            }
+            let mut problems = Vec::new();
+            let mut drained = None;
+            if roles.iter().any(|role| matches!(role, MirrorRole::Copy | MirrorRole::Truncating)) {
+                let draining = async {
+                    self.drain(surveys.as_ref().map_err(Clone::clone)?, timeout, &mut problems).await
+                };
+                match draining.await {
+                    Ok(surveys) => drained = Some(surveys),
+                    Err(error) if !force => return Err(error),
+                    Err(error) => {
+                        if let Ok(surveys) = &surveys {
+                            problems.push(error.to_string());
+                            problems.extend(
+                                self.fence_sources(surveys).await.err().map(|error| error.to_string()),
+                            );
+                        }
                     }
                 }
             }
-        }
-        retry(timeout, async || self.freeze(drained.as_ref(), force).await).await?;
-        let ends = retry(timeout, async || self.promoting_ends().await).await?;
-        problems.extend(self.settle_offsets(surveys.is_ok(), &ends, timeout).await);
-        let mut report = retry(timeout, async || self.assess(surveys.as_ref().err()).await).await?;
-        let role = if reverse { MirrorRole::Reversed } else { MirrorRole::Promoted };
-        retry(timeout, async || self.release(role).await).await?;
-        let ahead = report.status.groups.iter().filter(|group| group.state == AHEAD);
-        problems.extend(ahead.map(|it| {
-            format!(
-                "group {} is {AHEAD}; unless it has read there, reset its offsets before it starts",
-                it.group
-            )
-        }));
-        report.status.problems.extend(problems);
-        Ok(report)
+            retry(timeout, async || self.freeze(drained.as_ref(), force).await).await?;
+            let ends = retry(timeout, async || self.promoting_ends().await).await?;
+            problems.extend(self.settle_offsets(surveys.is_ok(), &ends, timeout).await);
+            let mut report = retry(timeout, async || self.assess(surveys.as_ref().err()).await).await?;
+            let role = if reverse { MirrorRole::Reversed } else { MirrorRole::Promoted };
+            retry(timeout, async || self.release(role).await).await?;
+            let ahead = report.status.groups.iter().filter(|group| group.state == AHEAD);
+            problems.extend(ahead.map(|it| {
+                format!(
+                    "group {} is {AHEAD}; unless it has read there, reset its offsets before it starts",
+                    it.group
+                )
+            }));
+            report.status.problems.extend(problems);
+            Ok(report)
+        })
     }
 
     async fn check_reversible(&self, surveys: &Surveys) -> Result<(), Error> {

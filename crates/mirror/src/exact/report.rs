@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use futures_util::future::LocalBoxFuture;
 use klamm_client::TopicPartition;
 use klamm_connect::Error;
 use klamm_metadata::mirror_state::{MIRROR_STATE, MirrorRole};
@@ -64,41 +65,47 @@ struct Readings {
 
 impl Mirror {
     /// Returns the state of the copies. It needs the target, but neither the source nor a running mirror.
-    pub async fn report(&self) -> Result<Report, Error> {
-        let mut report = self.assess(None).await?;
-        let is_copying = report.status.topics.iter().any(|topic| topic.state == MirrorRole::Copy.name());
-        match (&report.source_error, report.silence_ms) {
-            (Some(error), _) => report.status.problems.insert(0, error.clone()),
-            (None, Some(silence_ms)) if is_copying && silence_ms > SILENCE_MS_MAX => {
-                let problem = format!(
-                    "no mirror has fetched for {} s; start `klamm mirror --exact`",
-                    silence_ms / 1000
-                );
-                report.status.problems.insert(0, problem);
+    #[inline(never)]
+    pub fn report(&self) -> LocalBoxFuture<'_, Result<Report, Error>> {
+        Box::pin(async move {
+            let mut report = self.assess(None).await?;
+            let is_copying = report.status.topics.iter().any(|topic| topic.state == MirrorRole::Copy.name());
+            match (&report.source_error, report.silence_ms) {
+                (Some(error), _) => report.status.problems.insert(0, error.clone()),
+                (None, Some(silence_ms)) if is_copying && silence_ms > SILENCE_MS_MAX => {
+                    let problem = format!(
+                        "no mirror has fetched for {} s; start `klamm mirror --exact`",
+                        silence_ms / 1000
+                    );
+                    report.status.problems.insert(0, problem);
+                }
+                _ => {}
             }
-            _ => {}
-        }
-        Ok(report)
+            Ok(report)
+        })
     }
 
     /// Has both controllers validate a promotion's changes on copies of the settings, and the leaders answer
     /// its first request. Nothing changes. Returns the obstacles.
-    pub async fn rehearse(&self) -> Result<Vec<String>, Error> {
-        let (surveys, _) = self.reachable_surveys(None).await?;
-        let mut outcomes = Vec::new();
-        for copy in surveys.target.topics.values().filter(|copy| self.owns(copy)) {
-            let Some(state) = copy.state.as_ref().filter(|state| state.role == MirrorRole::Copy) else {
-                continue;
-            };
-            let change = set(MIRROR_STATE, state.then(MirrorRole::Promoting));
-            outcomes.push(self.target.alter(copy.name(), vec![change], true).await);
-            if let Some(pair) = surveys.pair(copy).filter(|pair| pair.source.takes_writes()) {
-                outcomes.push(self.fence(&surveys, pair, true).await);
+    #[inline(never)]
+    pub fn rehearse(&self) -> LocalBoxFuture<'_, Result<Vec<String>, Error>> {
+        Box::pin(async move {
+            let (surveys, _) = self.reachable_surveys(None).await?;
+            let mut outcomes = Vec::new();
+            for copy in surveys.target.topics.values().filter(|copy| self.owns(copy)) {
+                let Some(state) = copy.state.as_ref().filter(|state| state.role == MirrorRole::Copy) else {
+                    continue;
+                };
+                let change = set(MIRROR_STATE, state.then(MirrorRole::Promoting));
+                outcomes.push(self.target.alter(copy.name(), vec![change], true).await);
+                if let Some(pair) = surveys.pair(copy).filter(|pair| pair.source.takes_writes()) {
+                    outcomes.push(self.fence(&surveys, pair, true).await);
+                }
+                let places: Vec<_> = copy.places().collect();
+                outcomes.push(self.target.probe_all(&places).await.map(drop));
             }
-            let places: Vec<_> = copy.places().collect();
-            outcomes.push(self.target.probe_all(&places).await.map(drop));
-        }
-        Ok(outcomes.into_iter().filter_map(Result::err).map(|error| error.to_string()).collect())
+            Ok(outcomes.into_iter().filter_map(Result::err).map(|error| error.to_string()).collect())
+        })
     }
 
     /// Leaves the source alone if it is known to fail.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use futures_util::future::BoxFuture;
 use klamm_client::{
     Admin, AdminError, AutoOffsetReset, Consumer, ConsumerConfig, ErrorCode, IsolationLevel, OffsetSpec,
     TopicPartition,
@@ -61,19 +62,22 @@ impl Observer {
     }
 
     /// Returns the present status. It fails without the target; without the source, lags are unknown.
-    pub async fn status(&mut self) -> Result<FlowStatus, Error> {
-        let present = self.topics.list(Side::Target).await?;
-        Box::pin(self.stored.read_target()).await?;
-        let mut status = FlowStatus { flow: self.flow().to_string(), ..FlowStatus::default() };
-        status
-            .problems
-            .extend(self.stored.failures.iter().map(|(job, error)| format!("{job} fails: {error}")));
-        status.problems.extend(self.check_running().await.err().map(|error| error.to_string()));
-        if let Err(error) = Box::pin(self.compare(&present, &mut status)).await {
-            status.problems.push(error.to_string());
-            self.describe_target(&present, &mut status);
-        }
-        Ok(status)
+    #[inline(never)]
+    pub fn status(&mut self) -> BoxFuture<'_, Result<FlowStatus, Error>> {
+        Box::pin(async move {
+            let present = self.topics.list(Side::Target).await?;
+            Box::pin(self.stored.read_target()).await?;
+            let mut status = FlowStatus { flow: self.flow().to_string(), ..FlowStatus::default() };
+            status
+                .problems
+                .extend(self.stored.failures.iter().map(|(job, error)| format!("{job} fails: {error}")));
+            status.problems.extend(self.check_running().await.err().map(|error| error.to_string()));
+            if let Err(error) = Box::pin(self.compare(&present, &mut status)).await {
+                status.problems.push(error.to_string());
+                self.describe_target(&present, &mut status);
+            }
+            Ok(status)
+        })
     }
 
     async fn check_running(&self) -> Result<(), Error> {

@@ -168,13 +168,11 @@ impl Run {
         if self.dice.percent(50) {
             // The command is interrupted, and a node of the target dies with it.
             let mirror = self.mirrors(&clients.name(MIRROR))?.remove(source);
-            let _ =
-                timeout(Duration::from_millis(self.dice.below(8000)), Box::pin(mirror.promote(promotion)))
-                    .await;
+            let _ = timeout(Duration::from_millis(self.dice.below(8000)), mirror.promote(promotion)).await;
             self.kill_one_of(1 - source).await;
         }
         let mirror = self.mirrors(&clients.name(MIRROR))?.remove(source);
-        let report = self.during(Box::pin(mirror.promote(promotion))).await??;
+        let report = self.during(mirror.promote(promotion)).await??;
         self.trace.note(format_args!("not copied: {:?}; {:?}", report.missing, report.status.problems));
         if is_planned && !report.missing.is_empty() {
             return Err("a planned promotion reports records that were not copied".into());
