@@ -81,6 +81,8 @@ pub struct Node {
 pub struct Findings {
     /// Brokers that are registered but do not serve.
     pub fenced: Vec<i32>,
+    /// How many more brokers have to serve, by [`Picture::findings_expecting`].
+    pub missing_brokers: usize,
     /// Whether the metadata quorum has a leader.
     pub has_quorum_leader: bool,
     /// Voters that do not keep up with their leader.
@@ -145,6 +147,13 @@ impl Picture {
         }
     }
 
+    /// Returns what is wrong with a cluster in which at least `brokers` have to serve. A new cluster does not
+    /// know the brokers that have yet to register.
+    pub fn findings_expecting(&self, brokers: usize) -> Findings {
+        let serving = self.cluster.brokers.iter().filter(|node| !node.is_fenced).count();
+        Findings { missing_brokers: brokers.saturating_sub(serving), ..self.findings() }
+    }
+
     /// Returns what is wrong.
     pub fn findings(&self) -> Findings {
         let mut findings = Findings {
@@ -196,6 +205,7 @@ impl Findings {
             number => problems.push(format!("{number} {many}")),
         };
         count(self.fenced.len(), "broker does not serve", "brokers do not serve");
+        count(self.missing_brokers, "expected broker is missing", "expected brokers are missing");
         count(self.voters_behind.len(), "voter is behind", "voters are behind");
         count(self.offline.len(), "partition has no leader", "partitions have no leader");
         count(
@@ -348,6 +358,12 @@ mod tests {
         );
         assert_eq!(nodes[2].address.as_deref(), Some("[::1]:9093"));
         assert_eq!(nodes[2].metadata_lag, Some(20));
+    }
+
+    #[test]
+    fn only_brokers_that_serve_count_towards_the_expected_ones() {
+        let missing = |brokers| picture(Vec::new()).findings_expecting(brokers).missing_brokers;
+        assert_eq!([0, 1, 2, 3].map(missing), [0, 0, 1, 2]);
     }
 
     #[test]

@@ -15,12 +15,17 @@ does not answer.
 
 Examples:
   klamm cluster health
+  until klamm cluster health --brokers 3; do sleep 1; done
   klamm cluster health --json | jq .offline";
 
 /// Say whether a cluster is healthy, and what is wrong if it is not
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Health {
+    /// At least this many brokers have to serve; a new cluster does not know those that have yet to start
+    #[arg(long, value_name = "N")]
+    brokers: Option<usize>,
+
     /// Print JSON
     #[arg(long)]
     json: bool,
@@ -31,7 +36,8 @@ pub(crate) struct Health {
 
 impl Health {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
-        let findings = Picture::take(&self.connection.admin()?).await?.findings();
+        let picture = Picture::take(&self.connection.admin()?).await?;
+        let findings = picture.findings_expecting(self.brokers.unwrap_or(0));
         let problems = findings.problems();
         let mut output = Output::stdout();
         if self.json {
@@ -50,7 +56,9 @@ fn print(output: &mut Output, findings: &Findings) -> Result<(), Failure> {
     }
     let brokers = |ids: &[i32]| ids.iter().map(ToString::to_string).collect::<Vec<_>>();
     let partitions = |list: &[TopicPartition]| list.iter().map(ToString::to_string).collect::<Vec<_>>();
+    let missing = (findings.missing_brokers > 0).then(|| findings.missing_brokers.to_string());
     let lists = [
+        ("expected brokers missing", missing.into_iter().collect()),
         ("fenced brokers", brokers(&findings.fenced)),
         ("voters behind", brokers(&findings.voters_behind)),
         ("offline", partitions(&findings.offline)),
@@ -69,6 +77,7 @@ fn as_json(findings: &Findings, is_healthy: bool) -> Value {
     json!({
         "healthy": is_healthy,
         "fenced": findings.fenced,
+        "missing_brokers": findings.missing_brokers,
         "has_controller": findings.has_quorum_leader,
         "voters_behind": findings.voters_behind,
         "offline": list(&findings.offline),

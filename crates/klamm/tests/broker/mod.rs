@@ -287,6 +287,10 @@ fn a_cluster_of_one_is_described_and_healthy() {
     assert_eq!(described["partitions"]["total"], 2, "{described}");
     assert_eq!(described["controller"], described["nodes"][0]["id"], "{described}");
     assert_eq!(broker.out(&["cluster", "health"]), "healthy\n");
+    assert_eq!(broker.out(&["cluster", "health", "--brokers", "1"]), "healthy\n");
+    let partial = broker.klamm(&["cluster", "health", "--brokers", "3"]);
+    assert_eq!((partial.code, partial.out.as_str()), (1, "expected brokers missing: 2\n"));
+    assert!(partial.err.contains("2 expected brokers are missing"), "{}", partial.err);
     let quorum: serde_json::Value =
         serde_json::from_str(&broker.out(&["quorum", "describe", "--json"])).unwrap();
     assert_eq!(quorum["replicas"][0]["role"], "leader", "{quorum}");
