@@ -3,6 +3,7 @@
 //! `cargo metadata` says who depends on whom; the rest is read from the sources.
 
 mod builds;
+mod patterns;
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
+use klamm_config::pattern::{MatchError, Pattern};
 use klamm_metadata::configs::{ConfigMap, ConfigResourceType, ConfigsImage};
-use regex::Regex;
 
 const INTERVAL_MS_DEFAULT: i32 = 300_000;
 const ALL: &str = "*";
@@ -36,7 +36,7 @@ pub(super) struct Subscriptions(Vec<Rule>);
 struct Rule {
     settings: ConfigMap,
     /// By selector. `None` if a pattern cannot be compiled; the rule then matches no client.
-    patterns: Option<Vec<(String, Regex)>>,
+    patterns: Option<Vec<(String, Pattern)>>,
 }
 
 impl Subscriptions {
@@ -64,7 +64,7 @@ impl Rule {
     fn new(settings: &ConfigMap) -> Self {
         let patterns = list(settings, "match").map(|entry| {
             let (selector, pattern) = entry.split_once('=')?;
-            let regex = Regex::new(&format!("^(?:{})$", pattern.trim())).inspect_err(|error| {
+            let regex = Pattern::new(pattern.trim()).inspect_err(|error| {
                 tracing::warn!(
                     "the client metrics subscription with match={entry:?} selects no client: {error}"
                 );
@@ -75,8 +75,14 @@ impl Rule {
     }
 
     fn matches(&self, client: &[(&str, String)]) -> bool {
-        let holds = |(selector, regex): &(String, Regex)| {
-            client.iter().any(|(name, value)| name == selector && regex.is_match(value))
+        let holds = |(selector, regex): &(String, Pattern)| {
+            let matches = |value: &str| {
+                let warn = |error: &MatchError| {
+                    tracing::warn!("a client metrics subscription skips a client: {error}")
+                };
+                regex.matches(value).inspect_err(warn) == Ok(true)
+            };
+            client.iter().any(|(name, value)| name == selector && matches(value))
         };
         self.patterns.as_ref().is_some_and(|patterns| patterns.iter().all(holds))
     }
@@ -99,7 +105,7 @@ mod tests {
         };
         let subscriptions = Subscriptions(vec![
             rule("a, b", "9000", ""),
-            rule("c", "500", "client_id=shop-.*"),
+            rule("c", "500", r"client_id=\Qshop-\E[\w-.]++"),
             rule("*", "700", "client_id=shop-1, client_source_port=7"),
             rule("d", "100", "client_id=("),
         ]);
