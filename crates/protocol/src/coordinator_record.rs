@@ -18,7 +18,7 @@ macro_rules! key_codec {
             /// From a record's key. A number unknown here is
             /// [`UnknownRecord`](DecodeErrorKind::UnknownRecord): a newer broker may have written it.
             pub fn decode(key: &'a [u8]) -> Result<Self, DecodeError> {
-                let mut r = Reader::new(key);
+                let mut r = Reader::stored(key);
                 let number = r.i16()?;
                 Self::decode_body(number, KEY_VERSION, &mut r)
             }
@@ -49,7 +49,7 @@ macro_rules! value_codec {
 
             /// The same, with the version it was written in.
             pub fn decode_versioned(key: i16, value: &'a [u8]) -> Result<(Self, i16), DecodeError> {
-                let mut r = Reader::new(value);
+                let mut r = Reader::stored(value);
                 let version = r.i16()?;
                 Ok((Self::decode_body(key, version, &mut r)?, version))
             }

@@ -34,8 +34,19 @@ pub enum DecodeErrorKind {
     #[error("null where none is allowed")]
     UnexpectedNull,
     /// More elements than an array may have.
-    #[error("an array of {0} elements")]
+    #[error("an array has {0} elements; the limit is 1000000")]
     ArrayTooLong(usize),
+    /// A string of a request that is longer than Apache Kafka reads.
+    #[error("a string has {0} bytes; the limit is 32767")]
+    StringTooLong(usize),
+    /// More elements than all arrays of a request may have together.
+    #[error("the arrays have {count} elements together; with strings of this length the limit is {max}")]
+    TooManyElements {
+        /// How many there are, at least.
+        count: usize,
+        /// How many there may be.
+        max: usize,
+    },
     /// More tagged fields than a section may have.
     #[error("{0} tagged fields")]
     TooManyTaggedFields(u32),
@@ -60,7 +71,7 @@ pub enum DecodeErrorKind {
     #[error("unknown frame version {0}")]
     UnknownFrameVersion(u32),
     /// Bytes follow where the value should have ended.
-    #[error("{0} bytes too many")]
+    #[error("{0} bytes follow the end of the message")]
     TrailingBytes(usize),
 }
 

@@ -34,7 +34,7 @@ pub use error::{DecodeError, DecodeErrorKind, EncodeError};
 pub use error_code::{ErrorClass, ErrorCode};
 pub use fixed::Fixed;
 pub use message::{Decode, Encode, IntoStatic, Message, Request, VersionRange};
-pub use reader::Reader;
+pub use reader::{ELEMENT_WEIGHT_MIN, REQUEST_ELEMENTS_MAX, REQUEST_WEIGHT_MAX, Reader, STRING_BYTES_MAX};
 pub use record_bytes::Records;
 pub use uuid::{ParseUuidError, Uuid};
 pub use writer::{Gap, TaggedFieldStart, Writer};

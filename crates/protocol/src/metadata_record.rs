@@ -42,7 +42,7 @@ pub(crate) fn decode_framed<'a, T>(
     value: &'a [u8],
     body: impl FnOnce(i16, i16, &mut Reader<'a>) -> Result<T, DecodeError>,
 ) -> Result<(T, i16), DecodeError> {
-    let mut r = Reader::new(value);
+    let mut r = Reader::stored(value);
     let frame = r.unsigned_varint()?;
     if frame != FRAME_VERSION {
         return Err(DecodeError::new(&r, DecodeErrorKind::UnknownFrameVersion(frame)));

@@ -6,6 +6,14 @@ use crate::{DecodeError, DecodeErrorKind, ErrorCode, Fixed, Records, Uuid};
 
 /// The most elements of one array.
 const ARRAY_ELEMENTS_MAX: usize = 1_000_000;
+/// The longest string that Apache Kafka reads, in any version of any message.
+pub const STRING_BYTES_MAX: usize = i16::MAX as usize;
+/// The most elements of all arrays of a request together.
+pub const REQUEST_ELEMENTS_MAX: usize = 1_000_000;
+/// The greatest [`Reader::weight`] of a request.
+pub const REQUEST_WEIGHT_MAX: usize = REQUEST_ELEMENTS_MAX * ELEMENT_WEIGHT_MIN;
+/// An element weighs no less than this, which is more than the longest topic name.
+pub const ELEMENT_WEIGHT_MIN: usize = 256;
 /// The most tagged fields of one section.
 const TAGGED_FIELDS_MAX: u32 = 10_000;
 /// Decoded arrays may take this much memory for each byte read from. Structures are larger in memory than
@@ -28,13 +36,59 @@ pub struct Reader<'a> {
     rest: &'a [u8],
     total: usize,
     memory_left: usize,
+    source: Source,
+    elements: usize,
+    longest_string: usize,
+}
+
+/// Where the bytes come from, which decides their limits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Source {
+    Unknown,
+    Request,
+    Stored,
 }
 
 impl<'a> Reader<'a> {
     /// A reader of all of `bytes`.
     pub fn new(bytes: &'a [u8]) -> Self {
         let memory_left = bytes.len().saturating_mul(MEMORY_PER_BYTE).saturating_add(MEMORY_BASE);
-        Self { rest: bytes, total: bytes.len(), memory_left }
+        let source = Source::Unknown;
+        Self { rest: bytes, total: bytes.len(), memory_left, source, elements: 0, longest_string: 0 }
+    }
+
+    /// A reader of a request, which also refuses strings that Kafka would not read, more elements than
+    /// [`REQUEST_ELEMENTS_MAX`] and more weight than [`REQUEST_WEIGHT_MAX`].
+    pub fn request(bytes: &'a [u8]) -> Self {
+        Self { source: Source::Request, ..Self::new(bytes) }
+    }
+
+    /// A reader of a record that a node has stored. Only the record's size bounds its arrays: a record that
+    /// is refused would keep its whole log from being replayed.
+    pub fn stored(bytes: &'a [u8]) -> Self {
+        Self { source: Source::Stored, memory_left: usize::MAX, ..Self::new(bytes) }
+    }
+
+    /// Returns the number of array elements read so far times the longest string, or times
+    /// [`ELEMENT_WEIGHT_MIN`]. This estimates the work of a request, since its handler may copy a name, such
+    /// as a topic's or a group's, for each element.
+    pub fn weight(&self) -> usize {
+        self.elements.saturating_mul(self.longest_string.max(ELEMENT_WEIGHT_MIN))
+    }
+
+    fn check_request(&self) -> Result<(), DecodeError> {
+        let kind = match self.source {
+            Source::Unknown | Source::Stored => return Ok(()),
+            _ if self.longest_string > STRING_BYTES_MAX => {
+                DecodeErrorKind::StringTooLong(self.longest_string)
+            }
+            _ if self.weight() > REQUEST_WEIGHT_MAX => DecodeErrorKind::TooManyElements {
+                count: self.elements,
+                max: REQUEST_WEIGHT_MAX / self.longest_string.max(ELEMENT_WEIGHT_MIN),
+            },
+            Source::Request => return Ok(()),
+        };
+        Err(DecodeError::new(self, kind))
     }
 
     /// What has not been read yet.
@@ -220,7 +274,12 @@ impl<'a> Reader<'a> {
     pub fn nullable_string(&mut self, flex: bool) -> Result<Option<Cow<'a, str>>, DecodeError> {
         let len = if flex { self.compact_len()? } else { usize::try_from(self.i16()?).ok() };
         let Some(len) = len else { return Ok(None) };
-        match std::str::from_utf8(self.take(len)?) {
+        let bytes = self.take(len)?;
+        if len > self.longest_string {
+            self.longest_string = len;
+            self.check_request()?;
+        }
+        match std::str::from_utf8(bytes) {
             Ok(text) => Ok(Some(Cow::Borrowed(text))),
             Err(_) => Err(DecodeError::new(self, DecodeErrorKind::InvalidUtf8)),
         }
@@ -318,12 +377,14 @@ impl<'a> Reader<'a> {
     fn count(&mut self, flex: bool, wire: usize, memory: usize) -> Result<Option<usize>, DecodeError> {
         let count = if flex { self.compact_len()? } else { usize::try_from(self.i32()?).ok() };
         let Some(count) = count else { return Ok(None) };
-        if count > ARRAY_ELEMENTS_MAX {
+        if count > ARRAY_ELEMENTS_MAX && self.source != Source::Stored {
             return Err(DecodeError::new(self, DecodeErrorKind::ArrayTooLong(count)));
         }
         if count * wire > self.rest.len() {
             return Err(self.truncated(count * wire));
         }
+        self.elements += count;
+        self.check_request()?;
         match self.memory_left.checked_sub(count * memory) {
             Some(left) => self.memory_left = left,
             None => return Err(DecodeError::new(self, DecodeErrorKind::TooMuchMemory)),
@@ -467,6 +528,42 @@ mod tests {
         let mut r = Reader::new(&twice);
         assert!(r.array(false, &mut element).is_ok());
         assert_eq!(kind(r.array(false, &mut element)), DecodeErrorKind::TooMuchMemory);
+    }
+
+    #[test]
+    fn stored_records_have_no_budget() {
+        let bytes = [&1_000_001_i32.to_be_bytes()[..], &vec![0; 1_000_001]].concat();
+        let array = Reader::stored(&bytes).array(false, |r| r.u8().map(|byte| [byte; 17]));
+        assert_eq!(array.map(|array| array.len()), Ok(1_000_001));
+    }
+
+    #[test]
+    fn only_requests_refuse_strings_that_kafka_refuses() {
+        for (length, is_long) in [(STRING_BYTES_MAX, false), (STRING_BYTES_MAX + 1, true)] {
+            let mut w = Writer::new();
+            w.string(true, &"x".repeat(length)).expect("a compact string");
+            assert_eq!(w.has_long_string(), is_long);
+            let refused = Reader::request(w.as_bytes()).string(true).err().map(|error| error.kind());
+            assert_eq!(refused, is_long.then_some(DecodeErrorKind::StringTooLong(length)));
+            assert!(Reader::stored(w.as_bytes()).string(true).is_ok());
+        }
+    }
+
+    #[test]
+    fn a_long_string_lowers_the_limit_of_elements_wherever_it_stands() {
+        let mut w = Writer::new();
+        w.string(false, &"x".repeat(25_600)).expect("a string");
+        let array = |count: i32| [&count.to_be_bytes()[..], &vec![0; count as usize]].concat();
+        for (count, refusal) in
+            [(10_000, None), (10_001, Some(DecodeErrorKind::TooManyElements { count: 10_001, max: 10_000 }))]
+        {
+            let (before, behind) =
+                ([w.as_bytes(), &array(count)[..]].concat(), [&array(count)[..], w.as_bytes()].concat());
+            let (mut before, mut behind) = (Reader::request(&before), Reader::request(&behind));
+            assert!(before.string(false).is_ok() && behind.fixed_array::<i8>(false).is_ok());
+            assert_eq!(before.fixed_array::<i8>(false).err().map(|error| error.kind()), refusal);
+            assert_eq!(behind.string(false).err().map(|error| error.kind()), refusal);
+        }
     }
 
     #[test]

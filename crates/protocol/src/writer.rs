@@ -11,6 +11,7 @@ pub struct Writer {
     bytes: Vec<u8>,
     gaps: Vec<Gap>,
     error_codes: Vec<ErrorCode>,
+    has_long_string: bool,
 }
 
 /// A place in the buffer where bytes belong that are elsewhere.
@@ -62,6 +63,11 @@ impl Writer {
     /// answer reports, whatever its type.
     pub fn take_error_codes(&mut self) -> Vec<ErrorCode> {
         std::mem::take(&mut self.error_codes)
+    }
+
+    /// Whether a string was written that is longer than Apache Kafka reads.
+    pub fn has_long_string(&self) -> bool {
+        self.has_long_string
     }
 
     /// How many bytes there are once the gaps are filled.
@@ -231,6 +237,7 @@ impl Writer {
 
     fn string_len(&mut self, flex: bool, len: Option<usize>) -> Result<(), EncodeError> {
         if flex {
+            self.has_long_string |= len.is_some_and(|len| len > crate::STRING_BYTES_MAX);
             return self.len(flex, len, "a string");
         }
         let plain = match len {
