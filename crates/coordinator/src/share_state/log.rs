@@ -23,6 +23,10 @@ impl ShareStateShard {
         for (offset, record) in (base_offset..).zip(&records) {
             self.replay(offset, &record.key, record.value.as_ref());
         }
+        let first_needed = self.first_needed_offset();
+        if first_needed > self.pending_redundancy.back().map_or(self.redundant_below, |(_, below)| *below) {
+            self.pending_redundancy.push_back((self.written_end, first_needed));
+        }
         answer.into_iter().for_each(|answer| self.wait_for_commit(answer, now));
     }
 
@@ -44,6 +48,11 @@ impl ShareStateShard {
     #[must_use]
     pub fn committed(&mut self, end_offset: i64) -> Vec<ShareStateAnswer> {
         self.committed_end = self.committed_end.max(end_offset.min(self.written_end));
+        while let Some((_, below)) =
+            self.pending_redundancy.pop_front_if(|(end, _)| *end <= self.committed_end)
+        {
+            self.redundant_below = below;
+        }
         let mut answers = Vec::new();
         while let Some(waiting) =
             self.waiting.pop_front_if(|waiting| waiting.end_offset <= self.committed_end)

@@ -61,6 +61,10 @@ pub struct ShareStateShard {
     states: BTreeMap<Arc<ShareStateKey>, State>,
     /// Where the latest snapshot of each state lies in the log.
     snapshot_offsets: BTreeSet<i64>,
+    /// What is redundant once the log is committed up to an offset: that offset, and the new bound. A record
+    /// supersedes nothing before it is committed, because the next leader may truncate it.
+    pending_redundancy: VecDeque<(i64, i64)>,
+    redundant_below: i64,
     /// Appended and not committed yet, in the order of the log.
     waiting: VecDeque<Waiting>,
     /// The offset after the last record that is in the log.
@@ -99,6 +103,8 @@ impl ShareStateShard {
             phase: Phase::Inactive,
             states: BTreeMap::new(),
             snapshot_offsets: BTreeSet::new(),
+            pending_redundancy: VecDeque::new(),
+            redundant_below: 0,
             waiting: VecDeque::new(),
             written_end: 0,
             committed_end: 0,
@@ -126,6 +132,7 @@ impl ShareStateShard {
         self.phase = Phase::Active;
         self.written_end = end_offset;
         self.committed_end = end_offset;
+        self.redundant_below = self.first_needed_offset();
         self.next_cold_snapshots_ms = now.monotonic_ms + self.settings.cold_snapshot_interval_ms;
     }
 
@@ -138,10 +145,15 @@ impl ShareStateShard {
         waiting.map(|waiting| refused(waiting.answer.request, ErrorCode::NOT_COORDINATOR)).collect()
     }
 
-    /// Everything below this offset is committed and superseded.
+    /// Everything below this offset is superseded by records that are committed.
     #[must_use]
     pub fn redundant_below(&self) -> i64 {
-        self.snapshot_offsets.first().map_or(self.committed_end, |first| self.committed_end.min(*first))
+        self.redundant_below
+    }
+
+    /// Returns the first offset that the state rests on, committed or not.
+    fn first_needed_offset(&self) -> i64 {
+        self.snapshot_offsets.first().copied().unwrap_or(self.written_end)
     }
 
     /// Why no request can be served now.
@@ -159,6 +171,10 @@ impl ShareStateShard {
     /// If something does not.
     pub fn check_invariants(&self) {
         assert!(self.committed_end <= self.written_end, "committed what is not written");
+        assert!(
+            self.redundant_below <= self.committed_end.min(self.first_needed_offset()),
+            "prunes too much"
+        );
         assert!(self.waiting.iter().is_sorted_by_key(|waiting| waiting.end_offset), "waiting out of order");
         let mut offsets: Vec<i64> = self.states.values().map(|state| state.snapshot_offset).collect();
         offsets.sort_unstable();

@@ -144,3 +144,20 @@ fn what_the_log_does_not_take_is_tried_again_later() {
     driver.run_timers();
     assert_eq!(driver.shard.redundant_below(), driver.log.len() as i64);
 }
+
+#[test]
+fn a_snapshot_or_a_tombstone_supersedes_nothing_before_it_is_committed() {
+    for is_tombstone in [false, true] {
+        let mut driver = initialized(ShareStateSettings { updates_per_snapshot: 1, ..SETTINGS });
+        driver.call(|shard, context| shard.write(context, &key(0), &change(3, 0, 0, 1), true));
+        driver.holds_commits = true;
+        driver.call(|shard, context| match is_tombstone {
+            true => shard.delete(context, &key(0), true),
+            false => shard.write(context, &key(0), &change(3, 0, 0, 2), true),
+        });
+        assert!(driver.shard.committed(2).is_empty());
+        assert_eq!(driver.shard.redundant_below(), 0, "the next leader may not have the last record");
+        assert_eq!(driver.shard.committed(3).len(), 1);
+        assert_eq!(driver.shard.redundant_below(), if is_tombstone { 3 } else { 2 });
+    }
+}
