@@ -218,3 +218,7 @@ pub(crate) const TIER_READ_AHEAD_BLOCKS: usize = 5;
 pub(crate) const TIER_UNCLAIMED_MS_MAX: u64 = 10_000;
 /// Records that a partition of `__remote_log_metadata` keeps before that of its oldest segment.
 pub(crate) const TIER_HISTORY_RECORDS_MAX: i64 = 10_000;
+
+/// By how much a write of a coordinator's timer may exceed `max.message.bytes`. A transaction that just fitted
+/// must still time out, and nobody could be told of a refusal. A larger write is logged and tried again.
+pub(crate) const TIMER_WRITE_EXTRA_BYTES_MAX: usize = 1 << 20;

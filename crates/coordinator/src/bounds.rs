@@ -32,12 +32,6 @@ pub(crate) const REGEX_REFRESH_MIN_INTERVAL_MS: i64 = 10_000;
 /// tried again after this long.
 pub(crate) const FENCE_RETRY_MS: i64 = 500;
 
-/// No more than this many share partitions change with one write that nobody asked for.
-pub(crate) const SHARE_STATES_WRITTEN_MAX: usize = 1_000;
-
-/// The snapshots of such a write hold no more batches of records than this, and those of one share partition.
-pub(crate) const SHARE_RECORDS_WRITTEN_MAX: usize = 10_000;
-
 /// Markers that a partition's leader did not take, and completions that could not be written, are tried again
 /// after this long.
 pub(crate) const TRANSACTION_RETRY_MS: i64 = 100;
@@ -45,5 +39,9 @@ pub(crate) const TRANSACTION_RETRY_MS: i64 = 100;
 /// The markers of no more than this many transactions are handed out at a time.
 pub(crate) const MARKERS_TAKEN_MAX: usize = 1_000;
 
-/// No more than this many transactional ids change with one write that nobody asked for.
-pub(crate) const TRANSACTIONS_WRITTEN_MAX: usize = 100;
+/// A write of a timer to the state of transactions or share groups takes no further record once it has about
+/// this many bytes. The next write goes on at once.
+pub(crate) const TIMER_WRITE_BYTES_MAX: usize = 256 * 1024;
+
+/// What a record counts for in such a write, besides its names and lists.
+pub(crate) const RECORD_OVERHEAD_BYTES: usize = 256;

@@ -11,7 +11,7 @@ use super::record::ShareStateRecord;
 use super::state::{ShareStateKey, State};
 use super::step::{ShareStateStep, ShareStateWrite, refused};
 use super::{Phase, ShareStateShard};
-use crate::bounds::{SHARE_RECORDS_WRITTEN_MAX, SHARE_STATES_WRITTEN_MAX};
+use crate::bounds::{RECORD_OVERHEAD_BYTES, TIMER_WRITE_BYTES_MAX};
 use crate::moment::Moment;
 
 impl ShareStateShard {
@@ -64,18 +64,13 @@ impl ShareStateShard {
         }
         let written_before_ms = now.wall_ms - self.settings.cold_snapshot_interval_ms;
         let cold = self.states.iter().filter(|(_, state)| state.written_ms <= written_before_ms);
-        let mut room = SHARE_RECORDS_WRITTEN_MAX;
+
         let renewed = |(key, state): (&Arc<ShareStateKey>, &State)| {
             let state =
                 State { snapshot_epoch: state.snapshot_epoch + 1, written_ms: now.wall_ms, ..state.clone() };
             ShareStateRecord::snapshot(key, &state)
         };
-        let fits = |(_, state): &(&Arc<ShareStateKey>, &State)| {
-            let has_room = room > 0;
-            room = room.saturating_sub(state.batches.len());
-            has_room
-        };
-        cold.take(SHARE_STATES_WRITTEN_MAX).take_while(fits).map(renewed).collect()
+        for_one_write(cold).map(renewed).collect()
     }
 
     /// Topics are gone, and so is what share groups did with them. The timer, which is due now, writes that.
@@ -86,9 +81,21 @@ impl ShareStateShard {
     }
 
     fn tombstones(&self) -> Vec<ShareStateRecord> {
-        let gone = self.states.keys().filter(|key| self.deleted_topics.contains(&key.topic_id));
-        gone.take(SHARE_STATES_WRITTEN_MAX).map(|key| ShareStateRecord::tombstone(key)).collect()
+        let gone = self.states.iter().filter(|(key, _)| self.deleted_topics.contains(&key.topic_id));
+        for_one_write(gone).map(|(key, _)| ShareStateRecord::tombstone(key)).collect()
     }
+}
+
+/// Takes as many states as one write has room for, and at least one.
+fn for_one_write<'s>(
+    states: impl Iterator<Item = (&'s Arc<ShareStateKey>, &'s State)>,
+) -> impl Iterator<Item = (&'s Arc<ShareStateKey>, &'s State)> {
+    let mut bytes = 0;
+    states.take_while(move |(key, state)| {
+        let has_room = bytes < TIMER_WRITE_BYTES_MAX;
+        bytes += RECORD_OVERHEAD_BYTES + key.group_id.len() + size_of_val(&state.batches[..]);
+        has_room
+    })
 }
 
 fn unanswered(records: Vec<ShareStateRecord>) -> ShareStateStep {

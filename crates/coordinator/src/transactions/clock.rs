@@ -7,11 +7,40 @@ use klamm_protocol::ErrorCode;
 use super::step::{TransactionAnswer, TransactionStep};
 use super::transaction::{NO_PRODUCER_ID, Transaction, TransactionState};
 use super::{Busy, Phase, TransactionShard};
-use crate::bounds::TRANSACTIONS_WRITTEN_MAX;
+use crate::bounds::{RECORD_OVERHEAD_BYTES, TIMER_WRITE_BYTES_MAX};
 use crate::moment::Moment;
 
-/// What becomes of transactional ids.
-type Changes = Vec<(Arc<str>, Option<Transaction>)>;
+/// What becomes of transactional ids in one write.
+#[derive(Default)]
+struct Changes {
+    changes: Vec<(Arc<str>, Option<Transaction>)>,
+    /// About the size of their records.
+    bytes: usize,
+}
+
+impl Changes {
+    /// Takes changes until the write is full.
+    fn of(mut all: impl Iterator<Item = (Arc<str>, Option<Transaction>)>) -> Self {
+        let mut changes = Self::default();
+        while !changes.is_full()
+            && let Some((id, next)) = all.next()
+        {
+            changes.push(id, next);
+        }
+        changes
+    }
+
+    fn push(&mut self, id: Arc<str>, next: Option<Transaction>) {
+        let topics = next.iter().flat_map(|next| &next.partitions);
+        let topics = topics.map(|(name, indexes)| name.len() + size_of::<i32>() * (indexes.len() + 2));
+        self.bytes += RECORD_OVERHEAD_BYTES + id.len() + topics.sum::<usize>();
+        self.changes.push((id, next));
+    }
+
+    fn is_full(&self) -> bool {
+        self.bytes >= TIMER_WRITE_BYTES_MAX
+    }
+}
 
 impl TransactionShard {
     /// When [`TransactionShard::on_timer`] is to be called next, if ever.
@@ -47,37 +76,37 @@ impl TransactionShard {
         let interval_ms = self.settings.transaction_abort_timed_out_interval_ms;
         if self.next_timeout_check_ms <= now.monotonic_ms {
             let timed_out = self.time_out(now);
-            if timed_out.len() < TRANSACTIONS_WRITTEN_MAX {
+            if !timed_out.is_full() {
                 self.next_timeout_check_ms = now.monotonic_ms + interval_ms;
             }
-            return TransactionStep { answers: Vec::new(), write: self.write(timed_out, None) };
+            return TransactionStep { answers: Vec::new(), write: self.write(timed_out.changes, None) };
         }
         if self.next_expiry_ms <= now.monotonic_ms {
             let expired = self.expire(now);
-            if expired.len() < TRANSACTIONS_WRITTEN_MAX {
+            if !expired.is_full() {
                 self.next_expiry_ms = now.monotonic_ms + self.settings.transaction_remove_expired_interval_ms;
             }
-            return TransactionStep { answers: Vec::new(), write: self.write(expired, None) };
+            return TransactionStep { answers: Vec::new(), write: self.write(expired.changes, None) };
         }
         TransactionStep::default()
     }
 
     /// Goes on with decided transactions: they are complete, or their markers are sent again.
     fn go_on(&mut self, now: Moment) -> TransactionStep {
-        let mut completed = Changes::new();
-        while completed.len() < TRANSACTIONS_WRITTEN_MAX
+        let mut completed = Changes::default();
+        while !completed.is_full()
             && self.agenda.first().is_some_and(|(due_ms, _)| *due_ms <= now.monotonic_ms)
         {
             let Some((_, id)) = self.agenda.pop_first() else { break };
             let entry = self.transactions.get(&id).filter(|entry| entry.is_decided());
             let Some(entry) = entry else { continue };
             match entry.current.partitions.is_empty() {
-                true => completed.push((id, Some(entry.current.completed(now.wall_ms)))),
+                true => completed.push(id, Some(entry.current.completed(now.wall_ms))),
                 false => self.unsent.push_back(id),
             }
         }
         let answers = self.hand_out_markers().into_iter().collect();
-        TransactionStep { answers, write: self.write(completed, None) }
+        TransactionStep { answers, write: self.write(completed.changes, None) }
     }
 
     /// Transactions that take too long are aborted, and their producers fenced.
@@ -86,7 +115,7 @@ impl TransactionShard {
         let timed_out = open.filter(|(_, entry)| entry.current.is_timed_out(now.wall_ms));
         let aborted = timed_out
             .map(|(id, entry)| (Arc::clone(id), Some(self.fence(&entry.current, NO_PRODUCER_ID, now))));
-        aborted.take(TRANSACTIONS_WRITTEN_MAX).collect()
+        Changes::of(aborted)
     }
 
     /// Ids that were not used for long are forgotten.
@@ -97,6 +126,6 @@ impl TransactionShard {
                 entry.current.state == TransactionState::Ongoing || entry.current.state.is_prepared();
             entry.busy == Busy::No && !is_open && entry.current.last_update_ms <= expired_before_ms
         });
-        idle.map(|(id, _)| (Arc::clone(id), None)).take(TRANSACTIONS_WRITTEN_MAX).collect()
+        Changes::of(idle.map(|(id, _)| (Arc::clone(id), None)))
     }
 }

@@ -61,6 +61,9 @@ impl Driver {
         if let Some(write) = step.write {
             let base_offset = self.log.len() as i64;
             self.log.extend(write.records.iter().map(stored));
+            let sizes = self.log[base_offset as usize..].iter();
+            let bytes: usize = sizes.map(|(key, value)| key.len() + value.as_ref().map_or(0, Vec::len)).sum();
+            assert!(bytes < 1 << 20, "a batch of {bytes} bytes is more than a log takes by default");
             self.shard.appended(write, base_offset, self.now());
             if !self.holds_commits {
                 answers.extend(self.shard.committed(self.log.len() as i64));

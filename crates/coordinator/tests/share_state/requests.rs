@@ -161,3 +161,18 @@ fn a_snapshot_or_a_tombstone_supersedes_nothing_before_it_is_committed() {
         assert_eq!(driver.shard.redundant_below(), if is_tombstone { 3 } else { 2 });
     }
 }
+
+#[test]
+fn idle_snapshots_and_tombstones_of_a_group_with_a_long_name_come_in_batches_that_fit() {
+    let mut driver = Driver::new(SETTINGS);
+    for partition in 0..80 {
+        let key = ShareStateKey { group_id: "g".repeat(30_000), ..key(partition) };
+        driver.call(|shard, context| shard.initialize(context, &key, (1, 0), true));
+    }
+    driver.now_ms = 300_000;
+    driver.run_timers();
+    assert_eq!(driver.shard.redundant_below(), 80);
+    driver.shard.topics_deleted([Uuid([7; 16])].into_iter());
+    driver.run_timers();
+    assert_eq!(driver.shard.redundant_below(), 240);
+}

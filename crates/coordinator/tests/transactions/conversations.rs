@@ -159,3 +159,22 @@ fn a_time_out_in_the_last_epoch_leads_to_another_producer_id() {
     assert_eq!(it.end("t", last, false), Ok(next));
     assert_eq!(it.add("t", next, "a"), ErrorCode::NONE);
 }
+
+#[test]
+fn many_large_transactions_time_out_and_expire_in_batches_that_fit() {
+    let mut it = Coordinator::new(2);
+    let ids: Vec<_> = (0..80).map(|number| format!("{number:x<30000}")).collect();
+    for id in &ids {
+        let producer = it.init(id, None).unwrap();
+        it.add(id, producer, "a");
+    }
+    it.now_ms += 70_000;
+    it.run_timers();
+    assert!(ids.iter().all(|id| it.state(id) == "PrepareAbort"));
+    for markers in it.take_markers() {
+        it.write_markers(&[markers], true);
+    }
+    it.now_ms += 8 * 24 * 3_600_000;
+    it.run_timers();
+    assert_eq!(it.shard.list().unwrap().count(), 0);
+}

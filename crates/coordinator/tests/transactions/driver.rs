@@ -98,6 +98,9 @@ impl Coordinator {
             let has_value = record.encode_value(&mut value).unwrap();
             self.log.push((key.into_bytes(), has_value.then(|| value.into_bytes())));
         }
+        let sizes = self.log[base_offset as usize..].iter();
+        let bytes: usize = sizes.map(|(key, value)| key.len() + value.as_ref().map_or(0, Vec::len)).sum();
+        assert!(bytes < 1 << 20, "a batch of {bytes} bytes is more than a log takes by default");
         self.shard.appended(write, base_offset, self.moment());
         if self.commits {
             self.commit();

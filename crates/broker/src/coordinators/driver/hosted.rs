@@ -13,6 +13,7 @@ use tokio::sync::{Notify, oneshot};
 use super::{Reply, moment};
 use crate::coordinators::machine::{Answers, Machine, Step};
 use crate::environment::{Environment, Place};
+use crate::limits::TIMER_WRITE_EXTRA_BYTES_MAX;
 use crate::replicas::partition::{Appended, Partition};
 
 pub(crate) struct Hosted<M: Machine> {
@@ -98,7 +99,7 @@ impl<M: Machine> Hosted<M> {
         state.next_request += 1;
         let step = input(&mut state.machine, request);
         let mut own = None;
-        for (answered, response) in self.carry_out(&mut state, step, now) {
+        for (answered, response) in self.carry_out(&mut state, step, 0, now) {
             if answered == request {
                 own = Some(response);
             } else {
@@ -125,7 +126,7 @@ impl<M: Machine> Hosted<M> {
         let mut state = self.state.lock();
         while state.machine.next_deadline_ms().is_some_and(|deadline| deadline <= now.monotonic_ms) {
             let step = state.machine.on_timer(now);
-            let answers = self.carry_out(&mut state, step, now);
+            let answers = self.carry_out(&mut state, step, TIMER_WRITE_EXTRA_BYTES_MAX, now);
             state.deliver_all(answers);
         }
         self.reschedule(&state);
@@ -184,11 +185,18 @@ impl<M: Machine> Hosted<M> {
         self.reschedule(&state);
     }
 
-    /// Appends what a step writes and tells the machine of it. Returns the answers that may leave.
-    fn carry_out(self: &Arc<Self>, state: &mut State<M>, step: Step<'_, M>, now: Moment) -> Answers<M> {
+    /// Appends what a step writes and tells the machine of it. Returns the answers that may leave. The batch
+    /// may exceed `max.message.bytes` by `extra_bytes`.
+    fn carry_out(
+        self: &Arc<Self>,
+        state: &mut State<M>,
+        step: Step<'_, M>,
+        extra_bytes: usize,
+        now: Moment,
+    ) -> Answers<M> {
         let mut answers = step.answers;
         let Some(write) = step.write else { return answers };
-        match self.append(&write, now.wall_ms) {
+        match self.append(&write, extra_bytes, now.wall_ms) {
             Ok(appended) => {
                 state.machine.appended(write, appended.base_offset, now);
                 if appended.is_settled() {
@@ -203,12 +211,14 @@ impl<M: Machine> Hosted<M> {
         answers
     }
 
-    fn append(&self, write: &M::Write<'_>, now_ms: i64) -> Result<Appended, ErrorCode> {
+    fn append(&self, write: &M::Write<'_>, extra_bytes: usize, now_ms: i64) -> Result<Appended, ErrorCode> {
         let batch = M::batch(write, now_ms).map_err(|error| {
             tracing::error!("a coordinator's records do not fit into {}: {error}", self.name());
             ErrorCode::UNKNOWN_SERVER_ERROR
         })?;
-        if batch.size() > self.partition.config().max_message_bytes.max(0) as usize {
+        if batch.size() > self.partition.config().max_message_bytes.max(0) as usize + extra_bytes {
+            let (name, bytes) = (self.name(), batch.size());
+            tracing::warn!("{name} refuses {bytes} bytes from its coordinator; raise its max.message.bytes");
             return Err(ErrorCode::MESSAGE_TOO_LARGE);
         }
         self.partition
