@@ -71,7 +71,7 @@ impl TransactionShard {
     ) -> Result<Decision, ErrorCode> {
         let entry = self.entry(producer.transactional_id)?;
         if entry.is_busy(now) {
-            return Err(ErrorCode::CONCURRENT_TRANSACTIONS);
+            return Err(self.busy_error(now));
         }
         let current = &entry.current;
         let follows_epoch = i32::from(current.producer_epoch) == i32::from(producer.producer_epoch) + 1;
@@ -127,7 +127,7 @@ impl TransactionShard {
             return Err(ErrorCode::PRODUCER_FENCED);
         }
         if entry.is_busy(now) {
-            return Err(ErrorCode::CONCURRENT_TRANSACTIONS);
+            return Err(self.busy_error(now));
         }
         match entry.current.state {
             TransactionState::Ongoing => Ok(Decision::End(entry.current.prepared(ending))),

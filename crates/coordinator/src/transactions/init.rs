@@ -52,7 +52,7 @@ impl TransactionShard {
         self.unavailable().map_or(Ok(()), Err)?;
         let created;
         let current = match self.transactions.get(request.transactional_id) {
-            Some(entry) if entry.is_busy(now) => return Err(ErrorCode::CONCURRENT_TRANSACTIONS),
+            Some(entry) if entry.is_busy(now) => return Err(self.busy_error(now)),
             Some(entry) => &entry.current,
             None => {
                 created = Transaction::new(unused_producer_id(request)?, now.wall_ms);

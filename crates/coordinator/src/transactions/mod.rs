@@ -13,7 +13,8 @@
 //! # What it promises
 //! - Every request is answered once, by this step or a later one.
 //! - A change counts when its record is committed. Until then the transactional id is busy, and all other
-//!   calls about it are answered with CONCURRENT_TRANSACTIONS.
+//!   calls about it are answered with CONCURRENT_TRANSACTIONS, or with COORDINATOR_NOT_AVAILABLE once a
+//!   commit is overdue.
 //! - A transaction whose end is committed gets its markers: they are tried until each partition has one, by
 //!   this shard or by one that replays its log.
 //! - A producer whose id was given to another one changes nothing any more.
@@ -202,6 +203,15 @@ impl TransactionShard {
             Phase::Inactive => Some(ErrorCode::NOT_COORDINATOR),
             Phase::Loading => Some(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS),
             Phase::Active => None,
+        }
+    }
+
+    /// Returns the error for a request whose id is busy. While a commit is overdue this broker may not be the
+    /// coordinator any more, so the client is sent to look for it.
+    fn busy_error(&self, now: Moment) -> ErrorCode {
+        match self.waiting.front() {
+            Some(oldest) if oldest.deadline_ms <= now.monotonic_ms => ErrorCode::COORDINATOR_NOT_AVAILABLE,
+            _ => ErrorCode::CONCURRENT_TRANSACTIONS,
         }
     }
 

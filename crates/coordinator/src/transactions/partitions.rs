@@ -44,7 +44,7 @@ impl TransactionShard {
         let entry = self.entry(producer.transactional_id)?;
         // First of all: the producer may already know of the id that this change gives it.
         if entry.is_busy(now) {
-            return Err(ErrorCode::CONCURRENT_TRANSACTIONS);
+            return Err(self.busy_error(now));
         }
         check_producer(&entry.current, producer)?;
         let known = &entry.current.partitions;

@@ -178,3 +178,20 @@ fn many_large_transactions_time_out_and_expire_in_batches_that_fit() {
     it.run_timers();
     assert_eq!(it.shard.list().unwrap().count(), 0);
 }
+
+#[test]
+fn producers_are_sent_away_while_a_commit_is_overdue() {
+    let mut it = Coordinator::new(2);
+    let producer = it.init("t", None).unwrap();
+    it.add("t", producer, "a");
+    it.commits = false;
+    it.now_ms += 70_000;
+    it.run_timers();
+    assert_eq!(it.init("t", None), Err(ErrorCode::CONCURRENT_TRANSACTIONS));
+    it.now_ms += 30_000;
+    assert_eq!(it.init("t", None), Err(ErrorCode::COORDINATOR_NOT_AVAILABLE));
+    assert_eq!(it.add("t", producer, "b"), ErrorCode::COORDINATOR_NOT_AVAILABLE);
+    assert_eq!(it.end("t", producer, false), Err(ErrorCode::COORDINATOR_NOT_AVAILABLE));
+    it.commit();
+    assert_eq!(it.state("t"), "PrepareAbort");
+}

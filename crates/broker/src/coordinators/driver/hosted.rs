@@ -1,6 +1,7 @@
 //! One machine with its partition, its lock and those who wait for its answers.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
@@ -38,6 +39,8 @@ struct State<M: Machine> {
     /// Topics deleted while the machine was loading: what is replayed may still name them.
     deleted_meanwhile: Vec<(Uuid, String)>,
     is_loading: bool,
+    /// The offsets that were appended and are not known to be committed. One task waits for them.
+    uncommitted: Option<Range<i64>>,
     image: Arc<MetadataImage>,
 }
 
@@ -57,6 +60,7 @@ impl<M: Machine> Hosted<M> {
             next_request: 0,
             deleted_meanwhile: Vec::new(),
             is_loading: true,
+            uncommitted: None,
             image: Arc::default(),
         });
         let deadline_ms = AtomicI64::new(i64::MAX);
@@ -203,7 +207,7 @@ impl<M: Machine> Hosted<M> {
                     answers.extend(state.machine.committed(appended.end_offset, now));
                     self.commits.notify_waiters();
                 } else {
-                    self.watch_commit(appended);
+                    self.watch_commits(state, &appended);
                 }
             }
             Err(error) => answers.extend(state.machine.append_failed(write, error, now)),
@@ -226,19 +230,36 @@ impl<M: Machine> Hosted<M> {
             .map_err(|error| error.error_code())
     }
 
-    /// Tells the machine when records that were appended are committed.
-    fn watch_commit(self: &Arc<Self>, appended: Appended) {
-        let hosted = self.clone();
+    /// Tells the machine when records that were appended are committed. The machine itself limits how long a
+    /// request waits for that.
+    fn watch_commits(self: &Arc<Self>, state: &mut State<M>, appended: &Appended) {
+        if let Some(uncommitted) = &mut state.uncommitted {
+            uncommitted.end = appended.end_offset;
+            return;
+        }
+        state.uncommitted = Some(appended.base_offset..appended.end_offset);
+        let (hosted, mut from) = (self.clone(), Some(appended.base_offset));
         self.environment.spawn(Place::Control, move || async move {
-            if let Err(error) = hosted.partition.committed(&appended).await {
-                return tracing::warn!("records in {} are not committed: {error}", hosted.name());
+            while let Some(offset) = from {
+                let committed = hosted.partition.commits(offset + 1, hosted.leader_epoch).await;
+                from = hosted.take_commit(committed);
             }
-            let mut state = hosted.state.lock();
-            let answers = state.machine.committed(appended.end_offset, moment(&hosted.environment));
-            state.deliver_all(answers);
-            hosted.commits.notify_waiters();
-            hosted.reschedule(&state);
         });
+    }
+
+    /// Tells the machine of a new high watermark. Returns the first offset that is still not committed.
+    fn take_commit(&self, high_watermark: Result<i64, ErrorCode>) -> Option<i64> {
+        let mut state = self.state.lock();
+        let uncommitted = state.uncommitted.take()?;
+        let lost =
+            |error: &ErrorCode| tracing::warn!("records in {} are not committed: {error}", self.name());
+        let end_offset = high_watermark.inspect_err(lost).ok()?.min(uncommitted.end);
+        let answers = state.machine.committed(end_offset, moment(&self.environment));
+        state.deliver_all(answers);
+        self.commits.notify_waiters();
+        self.reschedule(&state);
+        state.uncommitted = Some(end_offset..uncommitted.end).filter(|rest| !rest.is_empty());
+        state.uncommitted.as_ref().map(|rest| rest.start)
     }
 
     /// The partition, as logs name it.

@@ -52,7 +52,7 @@ fn finish<M: Machine>(environment: &Environment, hosted: Arc<Hosted<M>>, mut mac
     environment.spawn(Place::Control, move || async move {
         let partition = hosted.partition().clone();
         match partition.commits(end_offset, hosted.leader_epoch()).await {
-            Ok(()) => {
+            Ok(_) => {
                 machine.finish_loading(end_offset, moment(&clocks));
                 hosted.loaded(machine);
             }

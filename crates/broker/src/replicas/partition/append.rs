@@ -288,27 +288,27 @@ impl Partition {
     /// # Errors
     /// `NOT_LEADER_OR_FOLLOWER` or `KAFKA_STORAGE_ERROR`.
     pub(crate) async fn committed(&self, appended: &Appended) -> Result<(), ErrorCode> {
-        self.commits(appended.end_offset, appended.leader_epoch).await
+        self.commits(appended.end_offset, appended.leader_epoch).await.map(drop)
     }
 
     /// Waits until all below an offset is committed that was in the log when this broker led in
-    /// `leader_epoch`.
+    /// `leader_epoch`. Returns the high watermark.
     ///
     /// # Errors
     /// As [`Partition::committed`].
-    pub(crate) async fn commits(&self, end_offset: i64, leader_epoch: i32) -> Result<(), ErrorCode> {
+    pub(crate) async fn commits(&self, end_offset: i64, leader_epoch: i32) -> Result<i64, ErrorCode> {
         let woken = Arc::new(Notify::new());
         loop {
             let _place = self.high_watermark_waiters.register(end_offset, &woken);
-            let is_reached = self.high_watermark() >= end_offset;
+            let high_watermark = self.high_watermark();
             // Looked at after the high watermark: what another leader committed at this offset is something
             // else.
             let leadership = self.leadership();
             if !leadership.lasts_since(leader_epoch) {
                 return Err(self.why_lead_was_lost());
             }
-            if is_reached {
-                return Ok(());
+            if high_watermark >= end_offset {
+                return Ok(high_watermark);
             }
             if self.log.load().is_failed() {
                 return Err(ErrorCode::KAFKA_STORAGE_ERROR);
