@@ -1,7 +1,7 @@
 //! What every part of a node reads: its environment, its identity, its settings and the cluster's metadata.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
 use arc_swap::{ArcSwap, Guard};
@@ -30,6 +30,8 @@ pub(crate) struct Node {
     epoch: AtomicI64,
     heartbeat_due: Notify,
     stopping: watch::Sender<bool>,
+    is_cut_off: AtomicBool,
+    hang_ups: watch::Sender<()>,
 }
 
 impl Node {
@@ -56,6 +58,8 @@ impl Node {
             epoch: AtomicI64::new(-1),
             heartbeat_due: Notify::new(),
             stopping: watch::Sender::new(false),
+            is_cut_off: AtomicBool::new(false),
+            hang_ups: watch::Sender::new(()),
         }
     }
 
@@ -198,6 +202,29 @@ impl Node {
     /// Tells connections and tasks to end.
     pub(crate) fn begin_stop(&self) {
         self.stopping.send_replace(true);
+        self.hang_ups.send_replace(());
+    }
+
+    /// Whether this broker has lost its cluster, which has probably given its partitions to others.
+    pub(crate) fn is_cut_off(&self) -> bool {
+        self.is_cut_off.load(Ordering::Acquire)
+    }
+
+    /// Whether clients must not be sent to a broker, because it is this one and is cut off.
+    pub(crate) fn is_shunned(&self, broker_id: i32) -> bool {
+        broker_id == self.node_id && self.is_cut_off()
+    }
+
+    pub(crate) fn set_cut_off(&self, is_cut_off: bool) {
+        self.is_cut_off.store(is_cut_off, Ordering::Release);
+        if is_cut_off {
+            self.hang_ups.send_replace(());
+        }
+    }
+
+    /// Changes when the node begins to stop, and when it is cut off.
+    pub(crate) fn hang_ups(&self) -> watch::Receiver<()> {
+        self.hang_ups.subscribe()
     }
 
     pub(crate) fn random_u128(&self) -> u128 {

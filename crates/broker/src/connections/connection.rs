@@ -21,7 +21,7 @@ use crate::controller::dead_brokers;
 use crate::handlers::dispatch;
 use crate::limits::{AUTHENTICATION_MS_MAX, REQUESTS_IN_FLIGHT_MAX, SHUTDOWN_GRACE_MS, UNSENT_BYTES_MAX};
 use crate::response::{LaterResponse, Outcome, RequestError, Response};
-use crate::security::peer::Peer;
+use crate::security::peer::{ListenerRole, Peer};
 
 /// The idle time of connections that may be idle for ever (`connections.max.idle.ms` below 0).
 const NEVER: Duration = Duration::from_secs(60 * 60 * 24 * 365);
@@ -38,6 +38,9 @@ pub(crate) enum Closed {
     /// The broker is stopping.
     #[error("the broker is stopping")]
     Stopping,
+    /// The broker has just lost its cluster.
+    #[error("the broker has lost its cluster")]
+    CutOff,
     /// The socket, or a file that was being sent, failed.
     #[error("{0}")]
     Io(#[from] std::io::Error),
@@ -54,13 +57,12 @@ pub(crate) enum Closed {
 
 /// Serves a connection until it ends.
 pub(crate) async fn serve(broker: Arc<Broker>, stream: Stream, peer: Peer, pool: BufferPool) {
-    let mut stopping = broker.stopping();
+    let hung_up = hang_up(broker.clone(), peer.role);
     let mut connection = Connection::new(broker, stream, peer, pool);
     let closed = {
-        let stopped = async move { drop(stopping.wait_for(|stopping| *stopping).await) };
-        tokio::pin!(stopped);
-        poll_fn(|cx| match stopped.as_mut().poll(cx) {
-            Poll::Ready(()) => Poll::Ready(Closed::Stopping),
+        tokio::pin!(hung_up);
+        poll_fn(|cx| match hung_up.as_mut().poll(cx) {
+            Poll::Ready(closed) => Poll::Ready(closed),
             Poll::Pending => connection.poll(cx),
         })
         .await
@@ -80,6 +82,18 @@ pub(crate) async fn serve(broker: Arc<Broker>, stream: Stream, peer: Peer, pool:
     if matches!(closed, Closed::ByPeer | Closed::Io(_)) {
         connection.tell_of_lost_broker();
     }
+}
+
+/// Waits until the node ends the connection. Clients are cut once when it loses its cluster: their requests wait
+/// for what will not come, and a lost connection makes every client look for leaders and coordinators again.
+async fn hang_up(broker: Arc<Broker>, role: ListenerRole) -> Closed {
+    let mut hang_ups = broker.hang_ups();
+    while !broker.is_stopping() && hang_ups.changed().await.is_ok() {
+        if role == ListenerRole::Broker && !broker.is_stopping() {
+            return Closed::CutOff;
+        }
+    }
+    Closed::Stopping
 }
 
 struct Connection {
@@ -335,7 +349,12 @@ impl Connection {
             Closed::Frame(_) | Closed::Request(_) => {
                 tracing::warn!("closed the connection from {peer}: {closed}");
             }
-            Closed::Unauthenticated | Closed::ByPeer | Closed::Idle | Closed::Stopping | Closed::Io(_) => {
+            Closed::Unauthenticated
+            | Closed::ByPeer
+            | Closed::Idle
+            | Closed::Stopping
+            | Closed::CutOff
+            | Closed::Io(_) => {
                 tracing::debug!("closed the connection from {peer}: {closed}");
             }
         }

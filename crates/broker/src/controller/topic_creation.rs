@@ -14,6 +14,12 @@ impl ControllerClient {
     pub(crate) async fn create_topics(&self, topics: Vec<CreatableTopic<'static>>) -> Failures {
         let request = CreateTopicsRequest { topics, timeout_ms: i32::MAX, ..CreateTopicsRequest::default() };
         let names: Vec<String> = request.topics.iter().map(|topic| topic.name.to_string()).collect();
+        if self.node().is_cut_off() {
+            return names
+                .into_iter()
+                .map(|name| (name, "this broker has lost its cluster".to_owned()))
+                .collect();
+        }
         let asked = self.ask_controller(request, self.node().controller_timeout()).await;
         let response = match asked {
             Ok(response) => response,

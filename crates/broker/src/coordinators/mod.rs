@@ -154,6 +154,13 @@ impl Machines {
         }
     }
 
+    /// While the broker is cut off, requests are refused as if it coordinated nothing.
+    pub(crate) fn set_cut_off(&self, is_cut_off: bool) {
+        self.groups.set_cut_off(is_cut_off);
+        self.share_states.set_cut_off(is_cut_off);
+        self.transactions.set_cut_off(is_cut_off);
+    }
+
     /// Starts the tasks that run the machines' timers.
     pub(crate) fn start_timers(&self, environment: &Environment) {
         let groups = self.groups.clone();

@@ -36,6 +36,9 @@ impl ProducerIds {
 }
 
 async fn allocate(controller: &ControllerClient) -> Result<std::ops::Range<i64>, ErrorCode> {
+    if controller.node().is_cut_off() {
+        return Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
+    }
     let request = AllocateProducerIdsRequest {
         broker_id: controller.node().node_id(),
         broker_epoch: controller.node().epoch(),

@@ -29,7 +29,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let image = context.broker.image();
     let (brokers, controller_id) = match context.peer.role {
         ListenerRole::Broker => {
-            let brokers = brokers(&image, context.peer, request.include_fenced_brokers);
+            let mut brokers = brokers(&image, context.peer, request.include_fenced_brokers);
+            brokers.retain(|broker| !context.broker.is_shunned(broker.broker_id));
             let live: Vec<_> =
                 brokers.iter().filter(|broker| !broker.is_fenced).map(|broker| broker.broker_id).collect();
             let index = context.peer.connection_id % live.len().max(1) as u64;

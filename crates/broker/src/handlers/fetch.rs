@@ -385,7 +385,9 @@ impl Fetch {
             TopicKey::Name(name) => image.topics.by_name(name),
         };
         let state = topic.and_then(|topic| topic.partition(key.partition));
-        let state = state.filter(|_| error_code == ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        let state = state.filter(|it| {
+            error_code == ErrorCode::NOT_LEADER_OR_FOLLOWER && !self.broker.is_shunned(it.leader)
+        });
         let current_leader =
             state.map(|state| LeaderIdAndEpoch { leader_id: state.leader, leader_epoch: state.leader_epoch });
         let is_refused = error_code == ErrorCode::TOPIC_AUTHORIZATION_FAILED;

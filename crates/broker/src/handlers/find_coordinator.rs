@@ -168,6 +168,12 @@ fn leader(
     let topic = image.topics.by_name(topic).ok_or(UNAVAILABLE)?;
     let partition = topic.partition(partition).ok_or(UNAVAILABLE)?;
     let leader = image.cluster.broker(partition.leader).filter(|leader| !leader.fenced).ok_or(UNAVAILABLE)?;
+    if broker.is_shunned(leader.id) {
+        return Err((
+            ErrorCode::COORDINATOR_NOT_AVAILABLE,
+            "this broker has lost its cluster; ask another one",
+        ));
+    }
     let endpoint = leader.endpoint(&peer.listener).ok_or(UNAVAILABLE)?;
     Ok(Coordinator {
         node_id: leader.id,

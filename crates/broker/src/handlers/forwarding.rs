@@ -108,6 +108,9 @@ pub(crate) fn is_refused(response: &Response) -> bool {
 impl Forwarded {
     /// Asks whichever controller is active, until one answers or the request's time is up.
     async fn carry_out_anywhere(&self) -> Result<Response, RequestError> {
+        if self.broker.is_cut_off() {
+            return self.refuse(ErrorCode::NOT_CONTROLLER);
+        }
         let patience_ms = self.broker.config().request_timeout_ms.max(1) as u64;
         let deadline = self.received_at + Duration::from_millis(patience_ms);
         let attempt = |controller: ActiveController| async move {

@@ -140,7 +140,7 @@ fn answer<'r>(
             seen.map(|topic| view.topic(topic)).collect()
         }
     };
-    let mut brokers = view.brokers(|_, is_fenced| !is_fenced);
+    let mut brokers = view.brokers(|id, is_fenced| !is_fenced && !broker.is_shunned(id));
     let controller_id = some_broker(&brokers, peer);
     // librdkafka forgets a partition's new leader if the same answer drops the old one from the brokers, and
     // asks again only after a second. So a lost leader stays in its list for a moment.
@@ -273,7 +273,8 @@ impl View<'_> {
     }
 
     fn leader_error(&self, leader: i32) -> ErrorCode {
-        let Some(broker) = self.image.cluster.broker(leader).filter(|broker| !broker.fenced) else {
+        let registered = self.image.cluster.broker(leader);
+        let Some(broker) = registered.filter(|it| !it.fenced && !self.broker.is_shunned(it.id)) else {
             return ErrorCode::LEADER_NOT_AVAILABLE;
         };
         match broker.endpoint(&self.peer.listener) {

@@ -50,7 +50,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         return produce_from_mirror::handle(context, &request);
     }
     let may_transact = may_transact(context, &request);
-    if request.transactional_id.is_some() && may_transact.is_ok() {
+    if request.transactional_id.is_some() && may_transact.is_ok() && !context.broker.is_cut_off() {
         let checks = produce_in_transaction::checks(context, &request);
         if !checks.is_empty() {
             return produce_in_transaction::handle(context, request, checks);
@@ -241,7 +241,7 @@ impl<'p> Produce<'p> {
         {
             return Err(ErrorCode::INVALID_TOPIC_EXCEPTION);
         }
-        Ok(topic.map(|topic| &**topic))
+        Ok(topic.filter(|_| !self.context.broker.is_cut_off()).map(|topic| &**topic))
     }
 
     fn is_by_id(&self) -> bool {
@@ -281,7 +281,7 @@ impl<'p> Produce<'p> {
             true => image.topics.by_id(topic.topic_id),
             false => image.topics.by_name(&topic.name),
         };
-        let state = known.and_then(|topic| topic.partition(index));
+        let state = known.and_then(|topic| topic.partition(index)).filter(|it| !broker.is_shunned(it.leader));
         let leader =
             state.map(|state| LeaderIdAndEpoch { leader_id: state.leader, leader_epoch: state.leader_epoch });
         let is_elsewhere = error_code == ErrorCode::NOT_LEADER_OR_FOLLOWER;

@@ -55,6 +55,7 @@ pub(crate) fn leader_hint(
         ErrorCode::NOT_LEADER_OR_FOLLOWER => {
             let image = broker.image();
             let state = image.topics.by_id(at.topic_id).and_then(|topic| topic.partition(at.partition));
+            let state = state.filter(|state| !broker.is_shunned(state.leader));
             Some(state.map_or(UNKNOWN, |state| (state.leader, state.leader_epoch)))
         }
         ErrorCode::COORDINATOR_NOT_AVAILABLE => Some(UNKNOWN),

@@ -30,7 +30,8 @@ pub(super) fn readiness_problems(metrics: &Metrics) -> Vec<String> {
         false => is_stopping.then_some("the node is stopping"),
     };
     let loading = loading_problem(metrics.coordinators.groups().loading_count());
-    [place.map(str::to_owned), loading].into_iter().flatten().collect()
+    let cut_off = metrics.node().is_cut_off().then_some("the broker has lost its cluster");
+    [place.or(cut_off).map(str::to_owned), loading].into_iter().flatten().collect()
 }
 
 /// What keeps the broker out of the cluster, given its registration and the epoch that it registered with.

@@ -16,6 +16,7 @@ impl Replicas {
     pub(crate) fn partition_by_id(&self, topic: Uuid, index: i32) -> Result<Arc<Partition>, ErrorCode> {
         let hosted = self.hosted();
         match hosted.by_id(topic).and_then(|topic| topic.partition(index)) {
+            Some(_) if self.node().is_cut_off() => Err(ErrorCode::NOT_LEADER_OR_FOLLOWER),
             Some(partition) => Ok(partition.clone()),
             None => {
                 let image = self.node().image();
@@ -29,10 +30,11 @@ impl Replicas {
     ///
     /// # Errors
     /// `UNKNOWN_TOPIC_OR_PARTITION` where there is no such partition, `KAFKA_STORAGE_ERROR` where its log
-    /// cannot be used, `NOT_LEADER_OR_FOLLOWER` where it is elsewhere.
+    /// cannot be used, `NOT_LEADER_OR_FOLLOWER` where it is elsewhere or this broker is cut off.
     pub(crate) fn partition_by_name(&self, topic: &str, index: i32) -> Result<Arc<Partition>, ErrorCode> {
         let hosted = self.hosted();
         match hosted.partition(topic, index) {
+            Some(_) if self.node().is_cut_off() => Err(ErrorCode::NOT_LEADER_OR_FOLLOWER),
             Some(partition) => Ok(partition.clone()),
             None => {
                 let image = self.node().image();

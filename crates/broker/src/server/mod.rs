@@ -38,6 +38,7 @@ use crate::server::registration::{Registration, RegistrationError};
 use crate::server::storage::{DirectoryError, Storage, log_threads};
 use crate::tier::{self, TierState};
 
+mod cut_off;
 pub(crate) mod format;
 pub(crate) mod metadata_start;
 pub(crate) mod registration;
@@ -338,8 +339,9 @@ fn start_broker_tasks(broker: &Arc<Broker>, registration: Arc<Registration>) {
     broker.coordinators().machines().start_timers(broker.environment());
     let locking = broker.shared_partitions().clone();
     broker.environment().spawn(Place::Control, move || locking.run_timers());
-    let alive = broker.clone();
-    broker.environment().spawn(Place::Control, move || registration.keep_alive(alive));
+    let (alive, watching, (answered, answers)) = (broker.clone(), broker.clone(), watch::channel(()));
+    broker.environment().spawn(Place::Control, move || registration.keep_alive(alive, answered));
+    broker.environment().spawn(Place::Control, move || cut_off::watch(watching, answers));
     replication::start(broker.replicas());
     tier::start(broker.replicas(), broker.tier().cloned());
 }

@@ -144,8 +144,8 @@ impl Registration {
     }
 
     /// Heartbeats until the broker stops: at every interval, and at once where the controller waits to hear
-    /// something.
-    pub(crate) async fn keep_alive(self: Arc<Self>, broker: Arc<Broker>) {
+    /// something. Signals `answered` at each answer.
+    pub(crate) async fn keep_alive(self: Arc<Self>, broker: Arc<Broker>, answered: watch::Sender<()>) {
         let mut wait_ms = heartbeat_interval_ms(&broker);
         let mut departures = Departures::new(&broker);
         loop {
@@ -162,6 +162,7 @@ impl Registration {
                 self.name_directories(&broker).await;
             }
             let Some(response) = heartbeat(&broker, Wish::Serve).await else { continue };
+            answered.send_replace(());
             match response.error_code {
                 ErrorCode::NONE if response.is_fenced => wait_ms = wait_ms.min(FENCED_RETRY_MS),
                 ErrorCode::NONE => {}
@@ -363,7 +364,7 @@ pub(crate) async fn leave(broker: &Broker) {
 }
 
 /// How long the controller takes a broker for alive that it does not hear of.
-fn session(broker: &Broker) -> Duration {
+pub(super) fn session(broker: &Broker) -> Duration {
     Duration::from_millis(broker.config().broker_session_timeout_ms.max(1) as u64)
 }
 
@@ -372,7 +373,7 @@ fn election_timeout_ms(broker: &Broker) -> u64 {
     broker.config().controller_quorum_election_timeout_ms.max(1) as u64
 }
 
-fn heartbeat_interval_ms(broker: &Broker) -> u64 {
+pub(super) fn heartbeat_interval_ms(broker: &Broker) -> u64 {
     broker.config().broker_heartbeat_interval_ms.max(1) as u64
 }
 

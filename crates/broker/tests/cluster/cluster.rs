@@ -233,6 +233,11 @@ impl Cluster {
         self.names.dialled(&format!("node{id}"), 9092)
     }
 
+    /// Takes the route to a broker's port away from the other nodes.
+    pub(crate) fn make_unreachable(&self, id: i32) {
+        self.names.make_unreachable(&format!("node{id}"), 9092);
+    }
+
     pub(crate) fn address(&self, id: i32, port: u16) -> SocketAddr {
         self.names.real(&format!("node{id}"), port).expect("it has listened")
     }

@@ -1,16 +1,21 @@
 //! Group coordinators move with their partitions.
 
+use std::io::Read;
+use std::net::TcpStream;
+
 use klamm_protocol::ErrorCode;
+use klamm_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use klamm_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
 use klamm_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use klamm_protocol::messages::streams_group_heartbeat_request::{Subtopology, TopicInfo};
 use klamm_protocol::messages::{
-    FindCoordinatorRequest, OffsetCommitRequest, OffsetFetchRequest, StreamsGroupHeartbeatRequest,
+    FetchRequest, FindCoordinatorRequest, OffsetCommitRequest, OffsetFetchRequest,
+    StreamsGroupHeartbeatRequest,
 };
 
-use crate::cluster::cluster::{Cluster, eventually};
+use crate::cluster::cluster::{Cluster, PATIENCE, Role, eventually};
 use crate::cluster::replicated::Replicated;
 
 fn coordinator(cluster: &Cluster, by: i32) -> i32 {
@@ -95,4 +100,54 @@ fn a_streams_member_learns_why_its_internal_topic_is_not_created() {
         let statuses = cluster.ask(coordinator(&cluster, 1), &request, 0).status.unwrap_or_default();
         statuses.iter().any(|status| status.status_detail.contains("INVALID_REPLICATION_FACTOR"))
     });
+}
+
+fn fetch_error(cluster: &Cluster, from: i32) -> ErrorCode {
+    let partitions = vec![FetchPartition::default()];
+    let topic = FetchTopic { topic: "t".into(), partitions, ..FetchTopic::default() };
+    let request = FetchRequest { topics: vec![topic], ..FetchRequest::default() };
+    cluster.ask(from, &request, 12).responses[0].partitions[0].error_code
+}
+
+#[test]
+fn a_broker_serves_without_controllers_and_sends_clients_away_when_it_is_cut_off() {
+    let settings = [
+        "broker.session.timeout.ms=1500",
+        "broker.heartbeat.interval.ms=100",
+        "offsets.topic.replication.factor=1",
+    ];
+    let mut cluster = Cluster::new(&[Role::Broker, Role::Broker, Role::Controller], &settings);
+    cluster.start_all(&[1, 3]);
+    assert_eq!(cluster.create_topic(1, "t", 1), ErrorCode::NONE);
+    eventually("1 coordinates", || {
+        coordinator(&cluster, 1) == 1 && commit(&cluster, 1, 7) == ErrorCode::NONE
+    });
+    cluster.start_all(&[2]);
+    eventually("1 knows of 2", || cluster.alive(1) == [1, 2]);
+
+    cluster.kill(3);
+    eventually("1 asks 2", || cluster.dialled(2) > 0);
+    cluster.kill(2);
+    let dialled = cluster.dialled(2);
+    eventually("1 has found that 2 is gone", || cluster.dialled(2) > dialled + 1);
+    assert_eq!((coordinator(&cluster, 1), committed(&cluster, 1)), (1, Ok(7)));
+    assert_eq!(fetch_error(&cluster, 1), ErrorCode::NONE);
+
+    let mut waiting = TcpStream::connect(cluster.address(1, 9092)).unwrap();
+    waiting.set_read_timeout(Some(PATIENCE)).unwrap();
+    // With one worker, the first connection is served before a later one.
+    cluster.metadata(1);
+    cluster.make_unreachable(2);
+    assert_eq!(waiting.read(&mut [0]).unwrap(), 0, "open connections are closed");
+    assert_eq!((coordinator(&cluster, 1), committed(&cluster, 1)), (-1, Err(ErrorCode::NOT_COORDINATOR)));
+    assert_eq!(commit(&cluster, 1, 8), ErrorCode::NOT_COORDINATOR);
+    assert_eq!(fetch_error(&cluster, 1), ErrorCode::NOT_LEADER_OR_FOLLOWER);
+    assert_eq!(cluster.create_topic(1, "other", 1), ErrorCode::NOT_CONTROLLER);
+    assert_eq!(cluster.alive(1), [2]);
+    let topics = cluster.metadata(1).topics;
+    assert!(topics.iter().flat_map(|topic| &topic.partitions).all(|partition| partition.leader_id == -1));
+
+    cluster.start_all(&[3]);
+    eventually("1 serves again", || committed(&cluster, 1) == Ok(7));
+    eventually("1 leads again", || fetch_error(&cluster, 1) == ErrorCode::NONE);
 }

@@ -12,12 +12,18 @@ use klamm_net::{BoxFuture, Listener, Network, Stream, TcpNetwork};
 pub(crate) struct Names {
     sockets: Arc<Mutex<BTreeMap<SocketAddr, SocketAddr>>>,
     dialled: Arc<Mutex<Vec<SocketAddr>>>,
+    unreachable: Arc<Mutex<Vec<SocketAddr>>>,
 }
 
 impl Names {
     /// The socket that stands for a node's port.
     pub(crate) fn real(&self, host: &str, port: u16) -> Option<SocketAddr> {
         self.sockets.lock().unwrap().get(&named(host, port)).copied()
+    }
+
+    /// From now on nodes that dial this port get no sign of whether anybody listens.
+    pub(crate) fn make_unreachable(&self, host: &str, port: u16) {
+        self.unreachable.lock().unwrap().push(named(host, port));
     }
 
     /// How often nodes have connected to a node's port.
@@ -49,6 +55,9 @@ impl Network for Names {
     fn dial<'a>(&'a self, host: &'a str, port: u16) -> BoxFuture<'a, io::Result<Stream>> {
         Box::pin(async move {
             self.dialled.lock().unwrap().push(named(host, port));
+            if self.unreachable.lock().unwrap().contains(&named(host, port)) {
+                return Err(io::ErrorKind::HostUnreachable.into());
+            }
             let real = self.real(host, port).ok_or(io::ErrorKind::ConnectionRefused)?;
             TcpNetwork.dial(&real.ip().to_string(), real.port()).await
         })

@@ -9,6 +9,7 @@ mod loading;
 mod timers;
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use klamm_coordinator::{Moment, RequestId};
@@ -36,6 +37,7 @@ pub(crate) struct Coordinator<M: Machine> {
     rescheduled: Arc<Notify>,
     /// The cluster's metadata, for machines that are yet to come.
     image: RwLock<Arc<MetadataImage>>,
+    is_cut_off: AtomicBool,
 }
 
 /// The answer to a call, now or later.
@@ -50,7 +52,17 @@ impl<M: Machine> Coordinator<M> {
     pub(crate) fn new(environment: Environment, settings: M::Settings, partitions_by_default: i32) -> Self {
         let rescheduled = Arc::new(Notify::new());
         let (partitions, machines, image) = (OnceLock::new(), RwLock::default(), RwLock::default());
-        Self { environment, settings, partitions_by_default, partitions, machines, rescheduled, image }
+        let is_cut_off = AtomicBool::new(false);
+        Self {
+            environment,
+            settings,
+            partitions_by_default,
+            partitions,
+            machines,
+            rescheduled,
+            image,
+            is_cut_off,
+        }
     }
 
     /// The partition of the internal topic that a group or transactional id belongs to.
@@ -64,15 +76,34 @@ impl<M: Machine> Coordinator<M> {
         klamm_coordinator::partition_for(key, count)
     }
 
-    /// Hands a request to the machine of its partition. Where this broker does not lead the partition, the
-    /// request is refused by a machine that is inactive.
+    /// Hands a request to the machine of its partition. Where this broker does not lead the partition or is
+    /// cut off, the request is refused by a machine that is inactive.
     pub(crate) fn request<'a>(
         &self,
         partition: i32,
         now: Moment,
         input: impl FnOnce(&mut M, RequestId) -> Step<'a, M>,
     ) -> Reply<M::Response> {
-        match self.machine(partition) {
+        self.hand_to(self.serving(partition), now, input)
+    }
+
+    /// Hands a request of the broker's own tasks to a machine. They go on while the broker is cut off.
+    pub(crate) fn own_request<'a>(
+        &self,
+        partition: i32,
+        now: Moment,
+        input: impl FnOnce(&mut M, RequestId) -> Step<'a, M>,
+    ) -> Reply<M::Response> {
+        self.hand_to(self.machine(partition), now, input)
+    }
+
+    fn hand_to<'a>(
+        &self,
+        machine: Option<Arc<Hosted<M>>>,
+        now: Moment,
+        input: impl FnOnce(&mut M, RequestId) -> Step<'a, M>,
+    ) -> Reply<M::Response> {
+        match machine {
             Some(machine) => machine.request(now, input),
             None => {
                 let step = input(&mut M::inactive(self.settings.clone()), RequestId(0));
@@ -84,7 +115,7 @@ impl<M: Machine> Coordinator<M> {
 
     /// Reads the state of a partition's machine.
     pub(crate) fn read<T>(&self, partition: i32, read: impl FnOnce(&M) -> T) -> T {
-        match self.machine(partition) {
+        match self.serving(partition) {
             Some(machine) => machine.read(read),
             None => read(&M::inactive(self.settings.clone())),
         }
@@ -140,6 +171,15 @@ impl<M: Machine> Coordinator<M> {
     /// Runs the machines' timers for ever.
     pub(crate) async fn run_timers(self: Arc<Self>) {
         timers::run(&self).await;
+    }
+
+    pub(super) fn set_cut_off(&self, is_cut_off: bool) {
+        self.is_cut_off.store(is_cut_off, Ordering::Release);
+    }
+
+    /// Returns the machine of a partition, if it may answer clients.
+    fn serving(&self, index: i32) -> Option<Arc<Hosted<M>>> {
+        self.machine(index).filter(|_| !self.is_cut_off.load(Ordering::Acquire))
     }
 
     fn machine(&self, index: i32) -> Option<Arc<Hosted<M>>> {

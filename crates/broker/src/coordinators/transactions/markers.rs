@@ -8,7 +8,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_coordinator::{EndMarker, TransactionMarkers, TransactionResponse, WrittenMarkers};
+use klamm_coordinator::{
+    EndMarker, RequestContext, TransactionMarkers, TransactionResponse, TransactionShard, TransactionStep,
+    WrittenMarkers,
+};
 use klamm_metadata::MetadataImage;
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::WriteTxnMarkersRequest;
@@ -44,9 +47,7 @@ pub(crate) fn send_for(coordinators: &Arc<Coordinators>, partition: &Partition) 
 
 async fn run(coordinators: &Arc<Coordinators>, partition: i32) {
     loop {
-        let now = moment(coordinators.node().environment());
-        let reply =
-            coordinators.transactions().call(now, partition, |shard, context| shard.take_markers(context));
+        let reply = call(coordinators, partition, TransactionShard::take_markers);
         match wait(reply).await {
             Some(TransactionResponse::Markers(Ok(markers))) => {
                 let sending = coordinators.clone();
@@ -113,11 +114,18 @@ async fn report(coordinators: &Arc<Coordinators>, partition: i32, outcomes: Vec<
     if outcomes.is_empty() {
         return;
     }
+    wait(call(coordinators, partition, |shard, context| shard.markers_written(context, outcomes))).await;
+}
+
+fn call(
+    coordinators: &Coordinators,
+    partition: i32,
+    input: impl FnOnce(&mut TransactionShard, &RequestContext<'_>) -> TransactionStep,
+) -> Reply {
     let now = moment(coordinators.node().environment());
-    let reply = coordinators
-        .transactions()
-        .call(now, partition, |shard, context| shard.markers_written(context, outcomes));
-    wait(reply).await;
+    coordinators.transactions().own_request(partition, now, |shard, request| {
+        input(shard, &RequestContext { request, api_version: 0, client_id: "", client_host: "", now }).into()
+    })
 }
 
 /// Markers by the broker that has to write them.
