@@ -8,11 +8,11 @@ use klamm_coordinator::{
 };
 use klamm_log::VerificationGuard;
 use klamm_metadata::{MetadataDelta, MetadataImage};
-use klamm_protocol::{DecodeError, EncodeError, ErrorCode, Uuid, Writer};
-use klamm_records::{AcceptedBatch, BatchBuilder, EndTxnMarker, NO_SEQUENCE, NewRecord};
+use klamm_protocol::{DecodeError, EncodeError, ErrorCode, Uuid};
+use klamm_records::{AcceptedBatch, BatchBuilder, EndTxnMarker, NO_SEQUENCE};
 
 use super::driver::{self, Coordinator};
-use super::machine::{self, Answers, Machine};
+use super::machine::{self, Answers, Machine, append_record};
 use crate::internal_topics::CONSUMER_OFFSETS;
 use crate::replicas::partition::TransactionRules;
 
@@ -136,15 +136,12 @@ impl Machine for Shard {
             None => {}
         }
         for record in &write.records {
-            let (mut key, mut value) = (Writer::new(), Writer::new());
-            record.encode_key(&mut key)?;
-            let has_value = record.encode_value(&mut value)?;
-            builder.append(&NewRecord {
-                timestamp: now_ms,
-                key: Some(key.as_bytes()),
-                value: has_value.then_some(value.as_bytes()),
-                headers: &[],
-            });
+            append_record(
+                &mut builder,
+                now_ms,
+                |key| record.encode_key(key),
+                |value| record.encode_value(value),
+            )?;
         }
         Ok(builder.finish())
     }

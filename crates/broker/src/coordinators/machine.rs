@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 use klamm_coordinator::{Moment, RequestId};
 use klamm_metadata::{MetadataDelta, MetadataImage};
-use klamm_protocol::{DecodeError, EncodeError, ErrorCode, Uuid};
-use klamm_records::AcceptedBatch;
+use klamm_protocol::{DecodeError, EncodeError, ErrorCode, Uuid, Writer};
+use klamm_records::{AcceptedBatch, BatchBuilder, NewRecord};
 
 use crate::replicas::partition::TransactionRules;
 
@@ -106,4 +106,45 @@ pub(crate) trait Machine: Sized + Send + 'static {
 
     /// Topics were deleted.
     fn topics_deleted(&mut self, _topics: &[(Uuid, &str)], _now: Moment) {}
+}
+
+/// Adds a coordinator's record to a batch. `encode_value` returns false for a tombstone.
+///
+/// # Errors
+/// Also for a string that Apache Kafka would not read, since that one record would keep it from loading the
+/// partition. Tombstones pass, so that such a record from an earlier release can be removed.
+pub(crate) fn append_record(
+    builder: &mut BatchBuilder,
+    now_ms: i64,
+    encode_key: impl FnOnce(&mut Writer) -> Result<(), EncodeError>,
+    encode_value: impl FnOnce(&mut Writer) -> Result<bool, EncodeError>,
+) -> Result<(), EncodeError> {
+    let (mut key, mut value) = (Writer::new(), Writer::new());
+    encode_key(&mut key)?;
+    let has_value = encode_value(&mut value)?;
+    if has_value && (key.has_long_string() || value.has_long_string()) {
+        let length = key.total_len() + value.total_len();
+        return Err(EncodeError::TooLong { what: "a string in a record", length });
+    }
+    let (key, value) = (Some(key.as_bytes()), has_value.then_some(value.as_bytes()));
+    builder.append(&NewRecord { timestamp: now_ms, key, value, headers: &[] });
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use klamm_protocol::STRING_BYTES_MAX;
+
+    use super::*;
+
+    #[test]
+    fn a_string_that_kafka_cannot_read_is_stored_only_in_a_tombstone() {
+        let append = |length: usize, has_value: bool| {
+            let key = |key: &mut Writer| key.string(true, &"x".repeat(length));
+            append_record(&mut BatchBuilder::new(0), 0, key, |_| Ok(has_value)).is_ok()
+        };
+        assert!(append(STRING_BYTES_MAX, true));
+        assert!(!append(STRING_BYTES_MAX + 1, true));
+        assert!(append(STRING_BYTES_MAX + 1, false));
+    }
 }

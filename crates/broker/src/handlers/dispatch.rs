@@ -235,7 +235,7 @@ pub(crate) fn handle(
     if peer.session.awaits_raw_message() {
         return authentication::answer_raw(broker.security(), peer, frame, received_at);
     }
-    let mut reader = Reader::new(frame);
+    let mut reader = Reader::request(frame);
     let (api, header) = header::decode_request(&mut reader).map_err(RequestError::Header)?;
     let entry = find(api, peer.role).ok_or(RequestError::NotServed(api))?;
     broker.metrics().received(api, header.request_api_version);
@@ -274,7 +274,7 @@ pub(crate) fn run(
     frame: &[u8],
     received_at: Instant,
 ) -> HandlerResult {
-    let mut reader = Reader::new(frame);
+    let mut reader = Reader::request(frame);
     let (api, header) = header::decode_request(&mut reader).map_err(RequestError::Header)?;
     let entry = find(api, peer.role).ok_or(RequestError::NotServed(api))?;
     check_version(broker, api, header.request_api_version)?;
@@ -293,7 +293,7 @@ pub(crate) fn refuse(
     received_at: Instant,
     error_code: ErrorCode,
 ) -> HandlerResult {
-    let mut reader = Reader::new(frame);
+    let mut reader = Reader::request(frame);
     let (api, header) = header::decode_request(&mut reader).map_err(RequestError::Header)?;
     let refusal = find(api, peer.role).and_then(|entry| entry.refusal).ok_or(RequestError::NotServed(api))?;
     let now_ms = broker.environment().clock.now_ms();

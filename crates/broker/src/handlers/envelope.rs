@@ -45,7 +45,7 @@ fn failed(error_code: ErrorCode) -> EnvelopeResponse<'static> {
 fn unwrap_client(broker: &Peer, envelope: &EnvelopeRequest<'_>) -> Result<Peer, ErrorCode> {
     let ip = client_ip(&envelope.client_host_address).ok_or(ErrorCode::INVALID_REQUEST)?;
     let principal = envelope.request_principal.as_deref().unwrap_or_default();
-    let mut reader = Reader::new(principal);
+    let mut reader = Reader::request(principal);
     let decoded = reader.i16().and_then(|version| DefaultPrincipalData::decode(&mut reader, version));
     let client = decoded.map_err(|_| ErrorCode::PRINCIPAL_DESERIALIZATION_FAILURE)?;
     let principal = Principal { kind: (&*client.r#type).into(), name: (&*client.name).into() };

@@ -7,13 +7,13 @@ use klamm_coordinator::{
     Moment, RequestContext, ShareStateAnswer, ShareStateKey, ShareStateResult, ShareStateSettings,
     ShareStateShard, ShareStateStep, ShareStateWrite,
 };
-use klamm_protocol::{DecodeError, EncodeError, ErrorCode, Uuid, Writer};
-use klamm_records::{AcceptedBatch, BatchBuilder, NewRecord};
+use klamm_protocol::{DecodeError, EncodeError, ErrorCode, Uuid};
+use klamm_records::{AcceptedBatch, BatchBuilder};
 
 pub(crate) use request::ShareStateRequest;
 
 use super::driver::{Coordinator, Reply, moment};
-use super::machine::{Answers, Machine, Step};
+use super::machine::{Answers, Machine, Step, append_record};
 use crate::internal_topics::SHARE_GROUP_STATE;
 use crate::node::Node;
 
@@ -91,15 +91,12 @@ impl Machine for ShareStateShard {
     fn batch(write: &ShareStateWrite, now_ms: i64) -> Result<AcceptedBatch<'static>, EncodeError> {
         let mut builder = BatchBuilder::new(0);
         for record in &write.records {
-            let (mut key, mut value) = (Writer::new(), Writer::new());
-            record.encode_key(&mut key)?;
-            let has_value = record.encode_value(&mut value)?;
-            builder.append(&NewRecord {
-                timestamp: now_ms,
-                key: Some(key.as_bytes()),
-                value: has_value.then_some(value.as_bytes()),
-                headers: &[],
-            });
+            append_record(
+                &mut builder,
+                now_ms,
+                |key| record.encode_key(key),
+                |value| record.encode_value(value),
+            )?;
         }
         Ok(builder.finish())
     }

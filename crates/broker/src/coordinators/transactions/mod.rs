@@ -15,11 +15,11 @@ use klamm_coordinator::{
     TransactionStep, TransactionWrite,
 };
 use klamm_metadata::{MetadataDelta, MetadataImage, features};
-use klamm_protocol::{DecodeError, EncodeError, ErrorCode, Writer};
-use klamm_records::{AcceptedBatch, BatchBuilder, NewRecord};
+use klamm_protocol::{DecodeError, EncodeError, ErrorCode};
+use klamm_records::{AcceptedBatch, BatchBuilder};
 
 use super::driver::{self, Coordinator};
-use super::machine::{self, Answers, Machine};
+use super::machine::{self, Answers, Machine, append_record};
 use crate::internal_topics::TRANSACTION_STATE;
 
 /// Coordinates transactions.
@@ -108,15 +108,12 @@ impl Machine for TransactionShard {
     fn batch(write: &TransactionWrite, now_ms: i64) -> Result<AcceptedBatch<'static>, EncodeError> {
         let mut builder = BatchBuilder::new(0);
         for record in &write.records {
-            let (mut key, mut value) = (Writer::new(), Writer::new());
-            record.encode_key(&mut key)?;
-            let has_value = record.encode_value(&mut value)?;
-            builder.append(&NewRecord {
-                timestamp: now_ms,
-                key: Some(key.as_bytes()),
-                value: has_value.then_some(value.as_bytes()),
-                headers: &[],
-            });
+            append_record(
+                &mut builder,
+                now_ms,
+                |key| record.encode_key(key),
+                |value| record.encode_value(value),
+            )?;
         }
         Ok(builder.finish())
     }
