@@ -37,6 +37,10 @@ pub trait Executors: Send + Sync {
     fn workers(&self) -> usize;
     /// Runs a task on a thread. A task of an executor that has stopped is dropped.
     fn spawn(&self, place: Place, task: TaskMaker);
+    /// Runs the task of a request that would hold a worker's other connections up.
+    fn spawn_heavy(&self, task: TaskMaker) {
+        self.spawn(Place::Worker(0), task);
+    }
     /// Of so many threads that are wanted to open or close logs, how many there may be at once.
     fn disk_threads(&self, wanted: usize) -> usize {
         wanted

@@ -222,3 +222,25 @@ pub(crate) const TIER_HISTORY_RECORDS_MAX: i64 = 10_000;
 /// By how much a write of a coordinator's timer may exceed `max.message.bytes`. A transaction that just fitted
 /// must still time out, and nobody could be told of a refusal. A larger write is logged and tried again.
 pub(crate) const TIMER_WRITE_EXTRA_BYTES_MAX: usize = 1 << 20;
+
+/// Bytes of a request that its connection's worker handles. A larger one goes to the thread for heavy requests.
+pub(crate) const LIGHT_FRAME_BYTES_MAX: usize = 64 * 1024;
+
+/// The same for Produce, whose bytes are mostly records, and Fetch, which names every partition of a client.
+pub(crate) const LIGHT_RECORDS_BYTES_MAX: usize = 16 << 20;
+
+/// The same in array elements, or in batches of a mirror's writes. Long strings make elements count for more.
+pub(crate) const LIGHT_ELEMENTS_MAX: usize = 20_000;
+
+/// The same in resources of DescribeConfigs, each of which is answered with dozens of settings.
+pub(crate) const LIGHT_CONFIG_RESOURCES_MAX: usize = 100;
+
+/// How often a request that describes things may name something again. Beyond the bound its connection is closed,
+/// since each repetition would cost a whole description.
+pub(crate) const REPEATS_MAX: usize = 100;
+
+/// Resources other than topics in one DescribeConfigs request. Any name of a group has settings to describe.
+pub(crate) const CONFIG_RESOURCES_MAX: usize = 20_000;
+
+/// By how many partitions a client's session may be larger than the cluster, whose metadata may lag here.
+pub(crate) const SESSION_UNKNOWN_PARTITIONS_MAX: usize = 100;

@@ -100,6 +100,20 @@ pub(crate) enum RequestError {
     /// Only the active controller can do it, and that is not here.
     #[error("this node is not the active controller")]
     NotController,
+    /// The request names more of something than may be.
+    #[error("the {api} request has more than {max} {what}")]
+    OverLimit {
+        /// The API.
+        api: ApiKey,
+        /// The limit.
+        max: usize,
+        /// What is counted.
+        what: &'static str,
+    },
+    /// The request has had no effect yet, and begins again on the thread for heavy requests. No connection is
+    /// closed for this.
+    #[error("the request is too heavy for a worker")]
+    Heavy,
     /// The broker is stopping.
     #[error("the broker is stopping")]
     Stopping,

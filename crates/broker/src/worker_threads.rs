@@ -1,4 +1,5 @@
-//! The threads of a real broker: one a core that serves connections, one for control, helpers for the disk.
+//! The threads of a real broker: one a core that serves connections, one for control, one for heavy
+//! requests, helpers for the disk.
 //!
 //! Each worker runs a single-threaded runtime, so what a request touches stays on one core and nothing is
 //! handed to another thread on the way from socket to log and back.
@@ -20,13 +21,14 @@ use crate::limits::{BLOCKING_THREAD_IDLE_MS, BLOCKING_THREADS_MAX, FREE_BUFFER_B
 pub struct WorkerThreads {
     workers: Vec<UnboundedSender<TaskMaker>>,
     control: UnboundedSender<TaskMaker>,
+    heavy: UnboundedSender<TaskMaker>,
     blocking: Handle,
     threads: Mutex<Vec<JoinHandle<()>>>,
     stopping: tokio::sync::watch::Sender<bool>,
 }
 
 impl WorkerThreads {
-    /// Starts `workers` threads for connections (0: one a core) and one for control.
+    /// Starts `workers` threads for connections (0: one a core), one for control and one for heavy requests.
     ///
     /// # Errors
     /// When the system gives no more threads or descriptors.
@@ -39,10 +41,11 @@ impl WorkerThreads {
         let mut threads = Vec::new();
         let mut start = |name: String| start_thread(name, &stopping, &mut threads);
         let (control, blocking) = start("klamm-control".into())?;
+        let (heavy, _) = start("klamm-heavy".into())?;
         let workers = (0..workers)
             .map(|index| Ok(start(format!("klamm-worker-{index}"))?.0))
             .collect::<io::Result<Vec<_>>>()?;
-        Ok(Self { workers, control, blocking, threads: Mutex::new(threads), stopping })
+        Ok(Self { workers, control, heavy, blocking, threads: Mutex::new(threads), stopping })
     }
 
     /// Ends all tasks and waits for the threads.
@@ -67,6 +70,10 @@ impl Executors for WorkerThreads {
             Place::Control => &self.control,
         };
         let _ = thread.send(task);
+    }
+
+    fn spawn_heavy(&self, task: TaskMaker) {
+        let _ = self.heavy.send(task);
     }
 
     fn run_blocking(&self, work: Box<dyn FnOnce() + Send>) {

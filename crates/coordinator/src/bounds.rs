@@ -22,6 +22,10 @@ pub(crate) const PATTERN_LENGTH_MAX: usize = i16::MAX as usize;
 /// Groups in a regular expression may be nested this deep; more is refused.
 pub(crate) const PATTERN_NESTING_MAX: usize = 100;
 
+/// A regular expression may have this many Unicode classes, and wide ranges whose case is ignored; more is
+/// refused. Each takes up to a few milliseconds to compile.
+pub(crate) const PATTERN_WIDE_CLASSES_MAX: usize = 32;
+
 /// The largest count of a repetition in a regular expression, as in RE2; more is refused.
 pub(crate) const PATTERN_REPEAT_MAX: u32 = 1_000;
 

@@ -12,7 +12,7 @@ use std::str::Chars;
 
 use regex::Regex;
 
-use crate::bounds::{PATTERN_LENGTH_MAX, PATTERN_NESTING_MAX, PATTERN_REPEAT_MAX};
+use crate::bounds::{PATTERN_LENGTH_MAX, PATTERN_NESTING_MAX, PATTERN_REPEAT_MAX, PATTERN_WIDE_CLASSES_MAX};
 
 /// The general categories of Unicode that `\p` knows by their short names.
 const CATEGORIES: &[&str] = &[
@@ -99,6 +99,11 @@ struct Translation<'p> {
     before: Before,
     nesting: usize,
     names: BTreeSet<String>,
+    /// Whether any part of the pattern so far has ignored case.
+    ignores_case: bool,
+    wide_classes: usize,
+    /// No `:]` is left in the rest.
+    lacks_named_end: bool,
 }
 
 impl<'p> Translation<'p> {
@@ -109,6 +114,9 @@ impl<'p> Translation<'p> {
             before: Before::Nothing,
             nesting: 0,
             names: BTreeSet::new(),
+            ignores_case: false,
+            wide_classes: 0,
+            lacks_named_end: false,
         };
         while let Some(next) = translation.rest.next() {
             translation.step(next)?;
@@ -146,6 +154,12 @@ impl<'p> Translation<'p> {
         push_char(&mut self.output, literal);
         self.before = Before::Atom;
         Ok(())
+    }
+
+    /// Counts a class that is slow to compile: a Unicode class, or many characters whose case is ignored.
+    fn count_wide_class(&mut self, is_wide: bool) -> Result<(), PatternError> {
+        self.wide_classes += usize::from(is_wide);
+        if self.wide_classes > PATTERN_WIDE_CLASSES_MAX { Err(PatternError::TooLarge) } else { Ok(()) }
     }
 
     fn skip(&mut self, expected: char) -> bool {
@@ -212,6 +226,7 @@ impl<'p> Translation<'p> {
     }
 
     fn end_flags(&mut self, flags: &str, end: char) -> Result<(), PatternError> {
+        self.ignores_case |= flags.contains('i');
         if end == ')' {
             self.nesting -= 1;
         }
@@ -306,6 +321,7 @@ impl<'p> Translation<'p> {
     }
 
     fn unicode_class(&mut self, is_negated: bool) -> Result<(String, bool), PatternError> {
+        self.count_wide_class(true)?;
         let mut name = String::new();
         match self.rest.next().ok_or(PatternError::Escape)? {
             '{' => loop {
@@ -377,11 +393,23 @@ impl<'p> Translation<'p> {
 
     /// `[:alpha:]`. False, with nothing read, if there is no end to it.
     fn named_class(&mut self, ranges: &mut String) -> Result<bool, PatternError> {
-        let ahead: String = self.rest.clone().skip(1).collect();
-        let Some((name, _)) = ahead.split_once(":]") else { return Ok(false) };
+        if self.lacks_named_end {
+            return Ok(false);
+        }
+        let (mut rest, mut ahead) = (self.rest.clone().skip(1), String::new());
+        while !ahead.ends_with(":]")
+            && let Some(next) = rest.next()
+        {
+            ahead.push(next);
+        }
+        let Some(name) = ahead.strip_suffix(":]") else {
+            self.lacks_named_end = true;
+            return Ok(false);
+        };
         let (plain, is_negated) = name.strip_prefix('^').map_or((name, false), |plain| (plain, true));
         let (_, known) =
             POSIX_CLASSES.iter().find(|(known, _)| *known == plain).ok_or(PatternError::Class)?;
+        self.count_wide_class(is_negated && self.ignores_case)?;
         let _ = write!(ranges, "[{}{known}]", if is_negated { "^" } else { "" });
         (0..name.chars().count() + 3).for_each(|_| _ = self.rest.next());
         Ok(true)
@@ -394,6 +422,7 @@ impl<'p> Translation<'p> {
             if matches!(letter, 'd' | 'D' | 's' | 'S' | 'w' | 'W' | 'p' | 'P') {
                 self.rest.next();
                 if let Some((class, is_negated)) = self.escaped_class(letter)? {
+                    self.count_wide_class(is_negated && self.ignores_case)?;
                     let _ = write!(ranges, "[{}{class}]", if is_negated { "^" } else { "" });
                 }
                 return Ok(());
@@ -410,6 +439,7 @@ impl<'p> Translation<'p> {
             if high < low {
                 return Err(PatternError::Class);
             }
+            self.count_wide_class(u32::from(high) - u32::from(low) > 0xff && self.ignores_case)?;
             ranges.push('-');
             push_char(ranges, high);
         }
@@ -432,5 +462,20 @@ fn push_char(output: &mut String, literal: char) {
         output.push(literal);
     } else {
         let _ = write!(output, r"\x{{{:X}}}", u32::from(literal));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn classes_that_are_slow_to_compile_are_counted() {
+        for class in [r"\p{Greek}", r"(?i)[\x00-\x{10FFFF}]", r"(?i)[a\D]", "(?i)[a[:^digit:]]"] {
+            let translate = |count| Translation::of(&class.repeat(count)).err();
+            assert_eq!(translate(PATTERN_WIDE_CLASSES_MAX), None, "{class}");
+            assert_eq!(translate(PATTERN_WIDE_CLASSES_MAX + 1), Some(PatternError::TooLarge), "{class}");
+        }
+        assert!(Translation::of(&r"[\x00-\x{10FFFF}\D]".repeat(100)).is_ok());
     }
 }

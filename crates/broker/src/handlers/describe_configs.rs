@@ -17,6 +17,7 @@ use klamm_protocol::{ErrorCode, Reader};
 use klamm_security::acl::Operation;
 
 use crate::broker::Broker;
+use crate::limits::{CONFIG_RESOURCES_MAX, LIGHT_CONFIG_RESOURCES_MAX};
 use crate::log_level;
 use crate::requests::{RequestContext, access};
 use crate::response::HandlerResult;
@@ -26,6 +27,12 @@ type Refusal = (ErrorCode, String);
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: DescribeConfigsRequest<'_> = context.decode(&mut body)?;
+    context.leave_worker_if(request.resources.len() > LIGHT_CONFIG_RESOURCES_MAX)?;
+    context
+        .check_repeats(request.resources.iter().map(|asked| (asked.resource_type, &asked.resource_name)))?;
+    let kinds = request.resources.iter().map(|asked| ConfigResourceType::from_code(asked.resource_type));
+    let others = kinds.filter(|kind| *kind != ConfigResourceType::Topic).count();
+    context.check_count(others, CONFIG_RESOURCES_MAX, "resources other than topics")?;
     let image = context.broker.image();
     let layers = context.broker.layers();
     let results = request.resources.iter().map(|asked| {

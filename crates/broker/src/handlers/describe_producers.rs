@@ -15,6 +15,10 @@ use crate::security::authorization::Resource;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: DescribeProducersRequest<'_> = context.decode(&mut body)?;
+    let topics = request.topics.iter();
+    context.check_repeats(
+        topics.flat_map(|topic| topic.partition_indexes.iter().map(move |index| (&topic.name, index))),
+    )?;
     let topics = request.topics.iter().map(|topic| {
         let may_read = context.check(Operation::Read, Resource::Topic(&topic.name));
         let partitions = topic.partition_indexes.iter().map(|&index| {

@@ -36,6 +36,7 @@ type Asked = (String, Result<Option<Uuid>, ErrorCode>, Vec<i32>);
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: DescribeShareGroupOffsetsRequest<'_> = context.decode(&mut body)?;
+    context.check_repeats(request.groups.iter().map(|group| &group.group_id))?;
     let groups: Vec<_> =
         request.groups.iter().map(|group| (group.group_id.to_string(), asked_of(context, group))).collect();
     let broker = context.broker.clone();

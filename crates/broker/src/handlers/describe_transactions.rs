@@ -14,6 +14,7 @@ use crate::security::authorization::Resource;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: DescribeTransactionsRequest<'_> = context.decode(&mut body)?;
+    context.check_repeats(request.transactional_ids.iter())?;
     let broker = context.broker;
     let states = request.transactional_ids.iter().map(|id| {
         let partition = broker.coordinators().transaction_partition(id);

@@ -11,7 +11,7 @@ use klamm_protocol::{ApiKey, ErrorCode, Reader};
 use tokio::time::Instant;
 
 use crate::broker::Broker;
-use crate::handlers::{self, forwarding};
+use crate::handlers::{self, forwarding, heavy};
 use crate::requests::refusals::{self, Refusal};
 use crate::requests::{RequestContext, access, request_quota};
 use crate::response::{HandlerResult, Outcome, RequestError};
@@ -255,12 +255,32 @@ pub(crate) fn handle(
     }
     check_version(broker, api, version)?;
     let context = RequestContext::new(broker, peer, &header, api, now_ms, received_at);
-    request_quota::metered(&context, || match (entry.preparation, entry.refusal) {
-        (Some(prepare), _) => prepare(&context, reader),
+    let context = context.on_worker();
+    let is_heavy = frame.len() > heavy::frame_bytes_max(api) && !peer.session.awaits_login();
+    match context.leave_worker_if(is_heavy).and_then(|()| begin(&context, entry, frame, reader)) {
+        Err(RequestError::Heavy) => Ok(heavy::hand_over(&context, frame, handle_heavy)),
+        handled => handled,
+    }
+}
+
+/// Goes on with a request that was admitted on its worker.
+fn handle_heavy(broker: &Arc<Broker>, peer: &Arc<Peer>, frame: &[u8], received_at: Instant) -> HandlerResult {
+    let mut reader = Reader::request(frame);
+    let (api, header) = header::decode_request(&mut reader).map_err(RequestError::Header)?;
+    let entry = find(api, peer.role).ok_or(RequestError::NotServed(api))?;
+    let now_ms = broker.environment().clock.now_ms();
+    begin(&RequestContext::new(broker, peer, &header, api, now_ms, received_at), entry, frame, reader)
+}
+
+/// Serves a request here, or sends it on to the active controller.
+fn begin(context: &RequestContext<'_>, entry: &Served, frame: &[u8], body: Reader<'_>) -> HandlerResult {
+    request_quota::metered(context, || match (entry.preparation, entry.refusal) {
+        (Some(prepare), _) => prepare(context, body),
         (None, Some(_)) => {
-            Ok(Outcome::BlocksConnection(forwarding::forward(broker, peer, frame, received_at)))
+            let forwarded = forwarding::forward(context.broker, context.peer, frame, context.received_at());
+            Ok(Outcome::BlocksConnection(forwarded))
         }
-        (None, None) => serve(&context, entry, reader),
+        (None, None) => serve(context, entry, body),
     })
 }
 

@@ -78,6 +78,9 @@ fn error_code(fault: &RequestError) -> ErrorCode {
             ErrorCode::ILLEGAL_SASL_STATE
         }
         RequestError::NotController | RequestError::Stopping => ErrorCode::NOT_CONTROLLER,
-        RequestError::Answer { .. } | RequestError::Unacknowledged(_) => ErrorCode::UNKNOWN_SERVER_ERROR,
+        RequestError::OverLimit { .. } => ErrorCode::INVALID_REQUEST,
+        RequestError::Answer { .. } | RequestError::Unacknowledged(_) | RequestError::Heavy => {
+            ErrorCode::UNKNOWN_SERVER_ERROR
+        }
     }
 }

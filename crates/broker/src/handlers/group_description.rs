@@ -5,6 +5,7 @@
 /// topics in its result. The three responses have the same fields, but no type in common.
 macro_rules! describe_groups {
     ($context:ident, $request:ident, $describe:ident, $topics:ident) => {{
+        $context.check_repeats($request.group_ids.iter())?;
         let describe = |group_id: &str| {
             let (broker, resource) =
                 ($context.broker, $crate::security::authorization::Resource::Group(group_id));

@@ -1,6 +1,8 @@
 //! ListTransactions v0–2: the transactional ids that are coordinated here. v1 asks for those open for a while
 //! (KIP-994), v2 for ids that match a regular expression (KIP-1152).
 
+use std::collections::HashSet;
+
 use klamm_coordinator::re2::TopicPattern;
 use klamm_coordinator::{ListedTransaction, TransactionShard, TransactionState as State};
 use klamm_protocol::messages::ListTransactionsRequest;
@@ -17,19 +19,23 @@ const NEVER_LISTED: [&str; 2] = ["Dead", "PrepareEpochFence"];
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: ListTransactionsRequest<'_> = context.decode(&mut body)?;
     let pattern = request.transactional_id_pattern.as_deref().filter(|pattern| !pattern.is_empty());
+    context.leave_worker_if(pattern.is_some())?;
     let pattern = match pattern.map(TopicPattern::new).transpose() {
         Ok(pattern) => pattern,
         Err(_) => return context.respond(&refusal(ErrorCode::INVALID_REGULAR_EXPRESSION)),
     };
-    let filter = Filter { request: &request, pattern, now_ms: context.now_ms };
+    let filter = Filter::new(&request, context.now_ms);
     let listed = context.broker.coordinators().transactions().read_all(|shard| filter.list(shard));
     let may_know =
         |state: &TransactionState<'_>| context.may_list(Resource::TransactionalId(&state.transactional_id));
+    // A pattern can be slow, so it is matched outside the locks of the shards.
+    let matches =
+        |state: &TransactionState<'_>| pattern.as_ref().is_none_or(|it| it.matches(&state.transactional_id));
     let unknown = request.state_filters.iter().filter(|name| !is_state(name));
     context.respond(&match listed {
         Ok(lists) => ListTransactionsResponse {
             unknown_state_filters: unknown.cloned().collect(),
-            transaction_states: lists.into_iter().flatten().filter(may_know).collect(),
+            transaction_states: lists.into_iter().flatten().filter(may_know).filter(matches).collect(),
             ..ListTransactionsResponse::default()
         },
         Err(error_code) => refusal(error_code),
@@ -45,12 +51,19 @@ fn is_state(name: &str) -> bool {
 }
 
 struct Filter<'r> {
-    request: &'r ListTransactionsRequest<'r>,
-    pattern: Option<TopicPattern>,
+    producers: HashSet<i64>,
+    states: HashSet<&'r str>,
+    duration_ms: i64,
     now_ms: i64,
 }
 
-impl Filter<'_> {
+impl<'r> Filter<'r> {
+    fn new(request: &'r ListTransactionsRequest<'_>, now_ms: i64) -> Self {
+        let producers = request.producer_id_filters.iter().copied().collect();
+        let states = request.state_filters.iter().map(|name| &**name).collect();
+        Self { producers, states, duration_ms: request.duration_filter, now_ms }
+    }
+
     fn list(&self, shard: &TransactionShard) -> Result<Vec<TransactionState<'static>>, ErrorCode> {
         let listed = shard.list()?.filter(|listed| self.takes(listed));
         let state = |listed: ListedTransaction<'_>| TransactionState {
@@ -62,13 +75,10 @@ impl Filter<'_> {
     }
 
     fn takes(&self, listed: &ListedTransaction<'_>) -> bool {
-        let request = self.request;
-        let producers = &request.producer_id_filters;
-        let states = &request.state_filters;
-        let is_long = request.duration_filter < 0 || self.now_ms - listed.start_ms > request.duration_filter;
+        let Self { producers, states, duration_ms, now_ms } = self;
+        let is_long = *duration_ms < 0 || now_ms - listed.start_ms > *duration_ms;
         (producers.is_empty() || producers.contains(&listed.producer_id))
-            && (states.is_empty() || states.iter().any(|name| name == listed.state.name()))
+            && (states.is_empty() || states.contains(listed.state.name()))
             && is_long
-            && self.pattern.as_ref().is_none_or(|pattern| pattern.matches(listed.transactional_id))
     }
 }

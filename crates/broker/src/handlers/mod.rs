@@ -55,6 +55,7 @@ pub(crate) mod get_telemetry_subscriptions;
 mod group_description;
 mod group_reply;
 pub(crate) mod heartbeat;
+mod heavy;
 pub(crate) mod incremental_alter_configs;
 pub(crate) mod init_producer_id;
 pub(crate) mod join_group;

@@ -31,6 +31,13 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let require_stable = request.require_stable;
     let image = context.broker.image();
     let groups = if context.version >= GROUPS_SINCE { request.groups } else { vec![only_group(request)] };
+    context.check_repeats(groups.iter().map(|group| &group.group_id))?;
+    for group in &groups {
+        let topics = group.topics.iter().flatten();
+        context.check_repeats(topics.flat_map(|topic| {
+            topic.partition_indexes.iter().map(move |index| (topic.topic_id, &topic.name, index))
+        }))?;
+    }
     let mut replies = Vec::with_capacity(groups.len());
     let mut asked = Vec::new();
     for mut group in groups {

@@ -11,11 +11,12 @@ use klamm_protocol::messages::produce_response::{
     PartitionProduceResponse, ProduceResponse, TopicProduceResponse,
 };
 use klamm_protocol::{ErrorCode, Uuid};
-use klamm_records::{MirrorAction, MirrorWrite};
+use klamm_records::{BatchHeader, MirrorAction, MirrorWrite};
 use klamm_security::acl::Operation;
 use tokio::time::{Instant, timeout_at};
 
 use super::produce;
+use crate::limits::{LIGHT_ELEMENTS_MAX, LIGHT_RECORDS_BYTES_MAX};
 use crate::replicas::partition::{MirrorEnd, Partition};
 use crate::requests::RequestContext;
 use crate::response::HandlerResult;
@@ -26,20 +27,43 @@ enum Rest {
     Truncate { mirror_epoch: i32, offset: i64, end_offset: i64 },
 }
 
+/// What the writes of one request may still inflate to, and what they have.
+struct Room {
+    bytes: usize,
+    inflated: usize,
+    batches: usize,
+}
+
 type Begun = Result<(Arc<Partition>, Rest), ErrorCode>;
 
 pub(super) fn handle(context: &RequestContext<'_>, request: &ProduceRequest<'_>) -> HandlerResult {
-    let mut bytes_left = context.broker.config().socket_request_max_bytes.max(0) as usize;
-    let mut topics = Vec::with_capacity(request.topic_data.len());
+    let mut room = Room {
+        bytes: context.broker.config().socket_request_max_bytes.max(0) as usize,
+        inflated: 0,
+        batches: 0,
+    };
+    // All writes are read before the first has an effect, because only then their weight is known.
+    let mut writes = Vec::with_capacity(request.topic_data.len());
     for topic in &request.topic_data {
         let published = published_epoch(context, topic.topic_id);
-        let partitions = topic.partition_data.iter().map(|data| {
-            (
+        let mut partitions = Vec::with_capacity(topic.partition_data.len());
+        for data in &topic.partition_data {
+            partitions.push((
                 data.index,
-                published.and_then(|epoch| begin(context, topic.topic_id, epoch, data, &mut bytes_left)),
-            )
+                published.and_then(|epoch| read(context, topic.topic_id, epoch, data, &mut room)),
+            ));
+            context.leave_worker_if(
+                room.inflated > LIGHT_RECORDS_BYTES_MAX || room.batches > LIGHT_ELEMENTS_MAX,
+            )?;
+        }
+        writes.push((topic.topic_id, partitions));
+    }
+    let mut topics = Vec::with_capacity(writes.len());
+    for (topic_id, partitions) in writes {
+        let begun = partitions.into_iter().map(|(index, write)| {
+            (index, write.and_then(|(partition, write)| begin(context, partition, write)))
         });
-        topics.push((topic.topic_id, partitions.collect::<Vec<_>>()));
+        topics.push((topic_id, begun.collect::<Vec<_>>()));
     }
     let (deadline, throttle_time_ms) = (produce::deadline(request), produce::throttle(context, request));
     context.respond_later(async move {
@@ -64,28 +88,50 @@ fn published_epoch(context: &RequestContext<'_>, topic_id: Uuid) -> Result<i32, 
     MirrorState::of(&image, &topic.name).map(|state| state.epoch).ok_or(ErrorCode::FENCED_LEADER_EPOCH)
 }
 
-fn begin(
+/// Checks the rights for one partition's write, and inflates it.
+fn read<'r>(
     context: &RequestContext<'_>,
     topic_id: Uuid,
     published_epoch: i32,
-    data: &PartitionProduceData<'_>,
-    bytes_left: &mut usize,
-) -> Begun {
+    data: &'r PartitionProduceData<'_>,
+    room: &mut Room,
+) -> Result<(Arc<Partition>, MirrorWrite<'r>), ErrorCode> {
     let partition = context.broker.replicas().partition_by_id(topic_id, data.index)?;
     let bytes = data.records.as_ref().and_then(|records| records.as_bytes()).unwrap_or_default();
     if !MirrorWrite::is_probe(bytes) {
         context.check_topic_id(Operation::Write, topic_id)?;
         context.check_topic_id(Operation::Delete, topic_id)?;
     }
-    let Ok(MirrorWrite { mirror_epoch, action }) = MirrorWrite::decode(bytes, *bytes_left) else {
-        *bytes_left = 0;
+    let bytes_max = if context.is_on_worker() { room.bytes.min(LIGHT_RECORDS_BYTES_MAX) } else { room.bytes };
+    let Ok(write) = MirrorWrite::decode(bytes, bytes_max) else {
+        // It may only have been too large for a worker.
+        (room.bytes, room.inflated) = (0, usize::MAX);
         return Err(ErrorCode::INVALID_RECORD);
     };
-    if let MirrorAction::Append { batches, .. } = &action {
-        *bytes_left = bytes_left.saturating_sub(batches.len());
+    if let MirrorAction::Append { batches, .. } = &write.action {
+        room.bytes = room.bytes.saturating_sub(batches.len());
+        room.inflated = room.inflated.saturating_add(batches.len());
+        room.batches += count_batches(batches);
     }
+    match write.mirror_epoch == published_epoch {
+        true => Ok((partition, write)),
+        false => Err(ErrorCode::FENCED_LEADER_EPOCH),
+    }
+}
+
+/// Counts batches by their lengths alone, up to one more than a worker takes.
+fn count_batches(mut bytes: &[u8]) -> usize {
+    let next = || {
+        let length = u32::from_be_bytes(*bytes.get(size_of::<i64>()..)?.first_chunk()?);
+        bytes = bytes.get(BatchHeader::LOG_OVERHEAD + length as usize..)?;
+        Some(())
+    };
+    std::iter::from_fn(next).take(LIGHT_ELEMENTS_MAX + 1).count()
+}
+
+fn begin(context: &RequestContext<'_>, partition: Arc<Partition>, write: MirrorWrite<'_>) -> Begun {
+    let MirrorWrite { mirror_epoch, action } = write;
     let rest = match action {
-        _ if mirror_epoch != published_epoch => return Err(ErrorCode::FENCED_LEADER_EPOCH),
         MirrorAction::Probe => {
             Rest::Commit { end: partition.probe_for_mirror(mirror_epoch)?, log_start_offset: -1 }
         }

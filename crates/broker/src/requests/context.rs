@@ -1,16 +1,19 @@
 //! One request on its way through the broker: a handler's context.
 
 use std::cell::Cell;
+use std::collections::HashSet;
 use std::future::Future;
+use std::hash::Hash;
 use std::sync::Arc;
 
 use klamm_controller::{Controller, Decision, Step};
 use klamm_protocol::header::RequestHeader;
-use klamm_protocol::{ApiKey, Decode, Encode, ErrorCode, Reader};
+use klamm_protocol::{ApiKey, Decode, ELEMENT_WEIGHT_MIN, Encode, ErrorCode, Reader};
 use tokio::time::Instant;
 
 use crate::broker::Broker;
 use crate::controller::NodeRequest;
+use crate::limits::{LIGHT_ELEMENTS_MAX, REPEATS_MAX};
 use crate::metrics::Pusher;
 use crate::response::{HandlerResult, Outcome, RequestError, Responder};
 use crate::security::peer::Peer;
@@ -29,6 +32,8 @@ pub(crate) struct RequestContext<'c> {
     pub(crate) now_ms: i64,
     /// Set by handlers whose request does not count against `request_percentage`.
     pub(crate) is_exempt: Cell<bool>,
+    /// Whether the handler runs on its connection's worker and could begin again elsewhere.
+    may_leave_worker: bool,
     responder: Responder,
 }
 
@@ -62,14 +67,54 @@ impl<'c> RequestContext<'c> {
             version: responder.version,
             now_ms,
             is_exempt: Cell::new(false),
+            may_leave_worker: false,
             responder,
         }
     }
 
-    /// Reads the request's body. Bytes after it are ignored, as Kafka does.
+    /// Reads the request's body. Bytes after it are ignored, as Kafka does. A heavy request leaves the
+    /// worker here, so nothing may have an effect before this call.
     pub(crate) fn decode<'a, T: Decode<'a>>(&self, body: &mut Reader<'a>) -> Result<T, RequestError> {
         let api = self.responder.api;
-        T::decode(body, self.version).map_err(|error| RequestError::Body { api, error })
+        let request = T::decode(body, self.version).map_err(|error| RequestError::Body { api, error })?;
+        self.leave_worker_if(body.weight() > LIGHT_ELEMENTS_MAX * ELEMENT_WEIGHT_MIN)?;
+        Ok(request)
+    }
+
+    /// Lets the handler leave the worker.
+    pub(crate) fn on_worker(self) -> Self {
+        Self { may_leave_worker: true, ..self }
+    }
+
+    /// Whether the handler runs on its connection's worker.
+    pub(crate) fn is_on_worker(&self) -> bool {
+        self.may_leave_worker
+    }
+
+    /// Has a heavy request begin again on the thread for those, unless it is there. Call it before the request
+    /// has any effect.
+    pub(crate) fn leave_worker_if(&self, is_heavy: bool) -> Result<(), RequestError> {
+        if is_heavy && self.may_leave_worker { Err(RequestError::Heavy) } else { Ok(()) }
+    }
+
+    /// Refuses a request that asks for the description of the same things over and over.
+    pub(crate) fn check_repeats<T: Hash + Eq>(
+        &self,
+        names: impl Iterator<Item = T>,
+    ) -> Result<(), RequestError> {
+        let mut seen = HashSet::new();
+        let repeats = names.map(|name| seen.insert(name)).filter(|is_new| !is_new);
+        self.check_count(repeats.count(), REPEATS_MAX, "names that it has named before")
+    }
+
+    /// Refuses a request with more than `max` of something.
+    pub(crate) fn check_count(
+        &self,
+        count: usize,
+        max: usize,
+        what: &'static str,
+    ) -> Result<(), RequestError> {
+        if count > max { Err(RequestError::OverLimit { api: self.responder.api, max, what }) } else { Ok(()) }
     }
 
     /// Answers at once.

@@ -3,6 +3,8 @@
 //! The checks work on copies of the producers concerned ([`Staged`]), which replace the state only after the
 //! write succeeded. A batch without a producer id is not looked at.
 
+use std::collections::BTreeMap;
+
 use klamm_protocol::control_record::ControlRecord;
 use klamm_records::{BatchHeader, NO_PRODUCER_EPOCH, RecordIter};
 use thiserror::Error;
@@ -98,6 +100,8 @@ pub(crate) struct CompletedTransaction {
 #[derive(Debug, Default)]
 pub(crate) struct Staged {
     pub(super) producers: Vec<StagedProducer>,
+    /// The places of all producers but the first, so that an append of one batch allocates nothing for it.
+    places: BTreeMap<i64, usize>,
     pub(super) started: Vec<(i64, i64)>,
     pub(super) completed: Vec<CompletedTransaction>,
 }
@@ -116,8 +120,11 @@ impl Staged {
     }
 
     fn producer(&mut self, states: &ProducerStates, producer_id: i64) -> usize {
-        let known = self.producers.iter().position(|staged| staged.state.producer_id == producer_id);
-        known.unwrap_or_else(|| {
+        let first = self.producers.first().filter(|first| first.state.producer_id == producer_id).map(|_| 0);
+        first.or_else(|| self.places.get(&producer_id).copied()).unwrap_or_else(|| {
+            if !self.producers.is_empty() {
+                self.places.insert(producer_id, self.producers.len());
+            }
             let state =
                 states.get(producer_id).cloned().unwrap_or_else(|| ProducerState::unknown(producer_id));
             self.producers.push(StagedProducer { state, is_transactional: false, is_marker: false });

@@ -1,0 +1,59 @@
+//! Requests that would hold a worker's other connections up are handled on one thread of their own.
+//!
+//! They wait for each other there, so only one at a time takes memory for its decoded form. Their connection
+//! handles no later request before the answer, which keeps the order of effects.
+
+use std::sync::Arc;
+
+use klamm_protocol::ApiKey;
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+
+use crate::broker::Broker;
+use crate::limits::{LIGHT_FRAME_BYTES_MAX, LIGHT_RECORDS_BYTES_MAX};
+use crate::requests::RequestContext;
+use crate::response::{HandlerResult, Outcome, RequestError, Response};
+use crate::security::peer::Peer;
+
+/// Handles a frame that arrived at the given time.
+type Handle = fn(&Arc<Broker>, &Arc<Peer>, &[u8], Instant) -> HandlerResult;
+
+/// Returns the size above which a request is heavy, whatever it holds.
+pub(super) fn frame_bytes_max(api: ApiKey) -> usize {
+    match api {
+        ApiKey::Produce | ApiKey::Fetch => LIGHT_RECORDS_BYTES_MAX,
+        _ => LIGHT_FRAME_BYTES_MAX,
+    }
+}
+
+/// Has a copy of the frame handled on the thread for heavy requests.
+pub(super) fn hand_over(context: &RequestContext<'_>, frame: &[u8], handle: Handle) -> Outcome {
+    let (broker, peer, frame) = (context.broker.clone(), context.peer.clone(), frame.to_vec());
+    let (api, received_at) = (context.responder().api, context.received_at());
+    let (mut respond, response) = oneshot::channel();
+    let task = move || async move {
+        let handled = handle(&broker, &peer, &frame, received_at);
+        drop(frame);
+        let answer = async {
+            match handled? {
+                Outcome::Respond(response) | Outcome::Last(response) => Ok(response),
+                Outcome::Later(later) | Outcome::BlocksConnection(later) => later.await,
+                Outcome::Silent => Ok(Response {
+                    bytes: Vec::new(),
+                    slices: Vec::new(),
+                    api,
+                    received_at,
+                    error_codes: Vec::new(),
+                }),
+            }
+        };
+        let answer = tokio::select! {
+            biased;
+            answer = answer => answer,
+            () = respond.closed() => return,
+        };
+        let _ = respond.send(answer);
+    };
+    context.broker.environment().executors.spawn_heavy(Box::new(move || Box::pin(task())));
+    Outcome::BlocksConnection(Box::pin(async move { response.await.unwrap_or(Err(RequestError::Stopping)) }))
+}
