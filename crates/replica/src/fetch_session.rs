@@ -22,6 +22,11 @@ const FINAL_EPOCH: i32 = -1;
 /// How long a session is safe from being evicted in favour of another, in milliseconds.
 const EVICTION_MS: i64 = 120_000;
 
+/// Partitions in all sessions of consumers together. Beyond the bound a consumer fetches without a session.
+const CONSUMER_PARTITIONS_MAX: usize = 500_000;
+/// No topic has a longer name, and no session of a consumer keeps one.
+const NAME_BYTES_MAX: usize = 249;
+
 /// How a request names a topic: by id from version 13 on, before that by name.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum TopicKey {
@@ -132,6 +137,8 @@ impl FetchPlan {
 /// The sessions of a broker, or of one shard of them.
 pub struct FetchSessions {
     slots: usize,
+    /// Partitions in the session of one consumer.
+    partitions_max: usize,
     sessions: HashMap<i32, Session>,
 }
 
@@ -153,7 +160,12 @@ struct Session {
 impl FetchSessions {
     /// A cache with room for `slots` sessions (`max.incremental.fetch.session.cache.slots`).
     pub fn new(slots: usize) -> Self {
-        Self { slots, sessions: HashMap::new() }
+        Self { slots, partitions_max: usize::MAX, sessions: HashMap::new() }
+    }
+
+    /// Sets how many partitions the session of a consumer may have. One that grows beyond that ends.
+    pub fn set_partitions_max(&mut self, partitions_max: usize) {
+        self.partitions_max = partitions_max;
     }
 
     /// How many sessions there are.
@@ -233,7 +245,8 @@ impl FetchSessions {
     }
 
     fn create(&mut self, request: &SessionRequest, new_id: u32, now_ms: i64) -> PlanKind {
-        if !self.make_room(request, now_ms) {
+        let count = request.partitions.len();
+        if !(self.may_hold(request, count, count, now_ms) && self.make_room(request, now_ms)) {
             return PlanKind::Sessionless;
         }
         let mut session_id = (new_id & 0x7fff_ffff).max(1) as i32;
@@ -242,6 +255,27 @@ impl FetchSessions {
         }
         self.sessions.insert(session_id, Session::new(request, now_ms));
         PlanKind::Full { session_id }
+    }
+
+    /// Whether the request's session may have `count` partitions, `added` of them new. Idle sessions of other
+    /// consumers give way.
+    fn may_hold(&mut self, request: &SessionRequest, count: usize, added: usize, now_ms: i64) -> bool {
+        if request.privileged || added == 0 {
+            return true;
+        }
+        let is_long =
+            |key: &PartitionKey| matches!(&key.topic, TopicKey::Name(name) if name.len() > NAME_BYTES_MAX);
+        if count > self.partitions_max || request.partitions.iter().any(|(key, _)| is_long(key)) {
+            return false;
+        }
+        if self.consumer_partitions() + added > CONSUMER_PARTITIONS_MAX {
+            self.sessions.retain(|_, session| session.privileged || now_ms - session.used_ms <= EVICTION_MS);
+        }
+        self.consumer_partitions() + added <= CONSUMER_PARTITIONS_MAX
+    }
+
+    fn consumer_partitions(&self) -> usize {
+        self.sessions.values().filter(|session| !session.privileged).map(Session::len).sum()
     }
 
     /// True when a session may be added, perhaps in place of another.
@@ -269,6 +303,16 @@ impl FetchSessions {
         for key in &request.forgotten {
             session.remove(key);
         }
+        let added = request
+            .partitions
+            .iter()
+            .filter(|(key, _)| !request.privileged && !session.contains(key))
+            .count();
+        let count = session.len() + added;
+        if !self.may_hold(&request, count, added, now_ms) {
+            self.sessions.remove(&session_id);
+        }
+        let session = self.sessions.get_mut(&session_id).ok_or(ErrorCode::FETCH_SESSION_ID_NOT_FOUND)?;
         for (key, wanted) in request.partitions {
             session.upsert(key, wanted);
         }
@@ -312,6 +356,10 @@ impl Session {
 
     fn len(&self) -> usize {
         self.order.len() + self.parked.len()
+    }
+
+    fn contains(&self, key: &PartitionKey) -> bool {
+        self.positions.contains_key(key) || self.parked.contains_key(key)
     }
 
     fn park(&mut self, key: &PartitionKey, wanted: &Wanted) {
@@ -419,6 +467,35 @@ mod tests {
             partitions,
             forgotten: vec![],
         }
+    }
+
+    #[test]
+    fn the_session_of_a_consumer_is_no_larger_than_its_bound() {
+        let mut sessions = FetchSessions::new(10);
+        sessions.set_partitions_max(2);
+        let three = [(0, 0), (1, 0), (2, 0)];
+        let plan = sessions.begin(request(0, 0, &three), 5, 0).unwrap();
+        assert_eq!((plan.session_id(), plan.partitions.len()), (NO_SESSION, 3));
+        assert_eq!(sessions.begin(request(0, 0, &three[..2]), 5, 0).unwrap().session_id(), 5);
+        assert_eq!(sessions.begin(request(5, 1, &three[..2]), 0, 0).unwrap().session_id(), 5);
+        assert_eq!(
+            sessions.begin(request(5, 2, &three[2..]), 0, 0),
+            Err(ErrorCode::FETCH_SESSION_ID_NOT_FOUND)
+        );
+        assert!(sessions.is_empty());
+        let follower = SessionRequest { privileged: true, ..request(0, 0, &three) };
+        assert_eq!(sessions.begin(follower, 6, 0).unwrap().session_id(), 6);
+    }
+
+    #[test]
+    fn consumers_share_one_bound_and_idle_ones_give_way() {
+        let mut sessions = FetchSessions::new(10);
+        let all: Vec<_> = (0..CONSUMER_PARTITIONS_MAX as i32).map(|index| (index, 0)).collect();
+        let mut begin =
+            |partitions, now_ms| sessions.begin(request(0, 0, partitions), 5, now_ms).unwrap().session_id();
+        assert_eq!(begin(&all[..1], 0), 5);
+        assert_eq!(begin(&all, EVICTION_MS), NO_SESSION);
+        assert_eq!(begin(&all, EVICTION_MS + 1), 5);
     }
 
     fn answer(high_watermark: i64, has_records: bool) -> PartitionAnswer {

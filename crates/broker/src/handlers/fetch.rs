@@ -27,7 +27,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::broker::Broker;
 use crate::handlers::leader_endpoints::leader_endpoints;
-use crate::limits::TIER_READS_PER_FETCH_MAX;
+use crate::limits::{SESSION_UNKNOWN_PARTITIONS_MAX, TIER_READS_PER_FETCH_MAX};
 use crate::replicas::partition::{FetchedPartition, Isolation, Partition, Reader, Waiting};
 use crate::replicas::replication::{LargeFetch, Nearby};
 use crate::requests::RequestContext;
@@ -141,12 +141,10 @@ fn reader(request: &FetchRequest<'_>, version: i16) -> Reader {
 /// Lets the session cache decide which partitions are served.
 fn plan(context: &RequestContext<'_>, request: FetchRequest<'_>) -> Result<FetchPlan, ErrorCode> {
     let by_id = context.version >= TOPIC_IDS_SINCE;
-    let key = |id, name: &str, partition| {
-        let topic = if by_id { TopicKey::Id(id) } else { TopicKey::Name(name.into()) };
-        PartitionKey { topic, partition }
-    };
+    let key = |id, name: &str| if by_id { TopicKey::Id(id) } else { TopicKey::Name(name.into()) };
     let mut partitions = Vec::new();
     for topic in &request.topics {
+        let topic_key = key(topic.topic_id, &topic.topic);
         for partition in &topic.partitions {
             let wanted = Wanted {
                 fetch_offset: partition.fetch_offset,
@@ -156,29 +154,36 @@ fn plan(context: &RequestContext<'_>, request: FetchRequest<'_>) -> Result<Fetch
                 log_start_offset: partition.log_start_offset,
                 high_watermark: partition.high_watermark,
             };
-            partitions.push((key(topic.topic_id, &topic.topic, partition.partition), wanted));
+            partitions
+                .push((PartitionKey { topic: topic_key.clone(), partition: partition.partition }, wanted));
         }
     }
     let gone = request.forgotten_topics_data.iter();
     let forgotten = gone
-        .flat_map(|topic| topic.partitions.iter().map(|index| key(topic.topic_id, &topic.topic, *index)))
+        .flat_map(|topic| {
+            let topic_key = key(topic.topic_id, &topic.topic);
+            topic
+                .partitions
+                .iter()
+                .map(move |&partition| PartitionKey { topic: topic_key.clone(), partition })
+        })
         .collect();
     let has_session = context.version >= SESSIONS_SINCE;
     let request = SessionRequest {
         session_id: if has_session { request.session_id } else { 0 },
         session_epoch: if has_session { request.session_epoch } else { -1 },
-        privileged: matches!(reader(&request, context.version), Reader::Follower { .. }),
+        privileged: matches!(reader(&request, context.version), Reader::Follower { .. })
+            && context.broker.security().may_see(context.peer, Operation::ClusterAction, Resource::Cluster),
         by_id,
         partitions,
         forgotten,
     };
     // Only a request that begins a session needs a number from the system.
     let new_id = if request.session_epoch == 0 { context.broker.random_u32() } else { 0 };
-    context.broker.replicas().fetch_sessions().begin(
-        request,
-        new_id,
-        context.broker.environment().clock.monotonic_ms(),
-    )
+    let partitions_max = context.broker.image().topics.partition_count() + SESSION_UNKNOWN_PARTITIONS_MAX;
+    let mut sessions = context.broker.replicas().fetch_sessions();
+    sessions.set_partitions_max(partitions_max);
+    sessions.begin(request, new_id, context.broker.environment().clock.monotonic_ms())
 }
 
 /// The topics of a plan that the client may not read. Followers need the rights of a broker.

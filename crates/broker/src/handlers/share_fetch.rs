@@ -25,6 +25,7 @@ use crate::broker::Broker;
 use crate::handlers::fetch::warm;
 use crate::handlers::leader_endpoints::leader_endpoints;
 use crate::handlers::share_acknowledgements::{Acknowledged, Acknowledgements, check_member, leader_hint};
+use crate::limits::SESSION_UNKNOWN_PARTITIONS_MAX;
 use crate::replicas::partition::{Reader, Waiting};
 use crate::requests::RequestContext;
 use crate::response::{HandlerResult, Outcome, RequestError, Responder, Response};
@@ -108,6 +109,11 @@ impl ShareFetch {
             acknowledgements.has_any(),
             context.peer.connection_id,
         )?;
+        if partitions.len() > broker.image().topics.partition_count() + SESSION_UNKNOWN_PARTITIONS_MAX {
+            let held = broker.shared_partitions().sessions().close(&session);
+            broker.shared_partitions().release(&session, &held.unwrap_or_default());
+            return Err(ErrorCode::SHARE_SESSION_LIMIT_REACHED);
+        }
         let mode = match request.share_acquire_mode {
             0 => AcquireMode::BatchOptimized,
             1 => AcquireMode::RecordLimit,
