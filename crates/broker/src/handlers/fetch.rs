@@ -9,7 +9,7 @@
 //! limits are (KIP-74). Every partition yields whole batches or nothing. An answer that a limit cut does not
 //! wait for `fetch.min.bytes`.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -186,20 +186,28 @@ fn plan(context: &RequestContext<'_>, request: FetchRequest<'_>) -> Result<Fetch
     sessions.begin(request, new_id, context.broker.environment().clock.monotonic_ms())
 }
 
-/// The topics of a plan that the client may not read. Followers need the rights of a broker.
-fn refused_topics(context: &RequestContext<'_>, plan: &FetchPlan, reader: Reader) -> HashSet<TopicKey> {
+/// The topics of a plan that the client may not read, each with its error. Followers need the rights of a broker.
+fn refused_topics(
+    context: &RequestContext<'_>,
+    plan: &FetchPlan,
+    reader: Reader,
+) -> HashMap<TopicKey, ErrorCode> {
     if context.broker.security().authorizer().is_none() {
-        return HashSet::new();
+        return HashMap::new();
     }
     let topics: HashSet<&TopicKey> = plan.partitions.iter().map(|(key, _)| &key.topic).collect();
     let is_follower = matches!(reader, Reader::Follower { .. });
     let may_follow = is_follower && context.authorize(Operation::ClusterAction, Resource::Cluster);
     let may_read = |topic: &TopicKey| match topic {
-        TopicKey::Id(id) => context.check_topic_id(Operation::Read, *id).is_ok(),
-        TopicKey::Name(name) => context.authorize(Operation::Read, Resource::Topic(name)),
+        _ if may_follow => Ok(()),
+        _ if is_follower => Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED),
+        TopicKey::Id(id) => context.check_topic_id(Operation::Read, *id),
+        TopicKey::Name(name) => context.check(Operation::Read, Resource::Topic(name)),
     };
-    let is_refused = |topic: &&TopicKey| if is_follower { !may_follow } else { !may_read(topic) };
-    topics.into_iter().filter(is_refused).cloned().collect()
+    topics
+        .into_iter()
+        .filter_map(|topic| may_read(topic).err().map(|error_code| (topic.clone(), error_code)))
+        .collect()
 }
 
 /// One fetch on its way: which partitions, within which limits, for whom.
@@ -210,7 +218,7 @@ struct Fetch {
     /// The consumer's quota, if it has one.
     account: Option<Account>,
     /// Topics that the client may not read.
-    refused: HashSet<TopicKey>,
+    refused: HashMap<TopicKey, ErrorCode>,
     plan: FetchPlan,
     /// Set in a follower's large session, whose plan leaves idle partitions out.
     large: Option<LargeFetch>,
@@ -373,8 +381,8 @@ impl Fetch {
     }
 
     fn find(&self, key: &PartitionKey) -> Result<Arc<Partition>, ErrorCode> {
-        if self.refused.contains(&key.topic) {
-            return Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED);
+        if let Some(error_code) = self.refused.get(&key.topic) {
+            return Err(*error_code);
         }
         match &key.topic {
             TopicKey::Id(id) => self.broker.replicas().partition_by_id(*id, key.partition),

@@ -87,8 +87,7 @@ fn batches<'r>(request: &'r ProduceRequest<'_>) -> impl Iterator<Item = &'r [u8]
     partitions.filter_map(|partition| partition.records.as_ref()?.as_bytes())
 }
 
-/// Whether the client may write to the topic. One that is named by an id that does not exist has no name to
-/// check.
+/// Whether the client may write to the topic.
 pub(super) fn may_write(context: &RequestContext<'_>, data: &TopicProduceData<'_>) -> Result<(), ErrorCode> {
     match context.version >= TOPIC_IDS_SINCE {
         true => context.check_topic_id(Operation::Write, data.topic_id),

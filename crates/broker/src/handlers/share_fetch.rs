@@ -4,7 +4,7 @@
 //! Records come from the log's files, as for Fetch. The answer says which of their offsets are acquired;
 //! there may be others in the batches.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -62,7 +62,7 @@ struct ShareFetch {
     epoch: i32,
     partitions: Vec<SessionPartition>,
     /// The session's topics that the client may not read. Each request checks them all, since ACLs change.
-    refused: BTreeSet<Uuid>,
+    refused: BTreeMap<Uuid, ErrorCode>,
     /// The client's quota, if it has one.
     account: Option<Account>,
     acknowledgements: Acknowledgements,
@@ -123,8 +123,9 @@ impl ShareFetch {
         let max_bytes = request.max_bytes.min(broker.config().fetch_max_bytes).max(0) as usize;
         let account = context.account(Quota::Fetch);
         let max_bytes = max_bytes.min(account.as_ref().map_or(usize::MAX, Account::fetch_bytes_max));
-        let mut refused: BTreeSet<Uuid> = partitions.iter().map(|at| at.topic_id).collect();
-        refused.retain(|topic_id| context.check_topic_id(Operation::Read, *topic_id).is_err());
+        let topics: BTreeSet<Uuid> = partitions.iter().map(|at| at.topic_id).collect();
+        let refusal = |topic_id| Some((topic_id, context.check_topic_id(Operation::Read, topic_id).err()?));
+        let refused = topics.into_iter().filter_map(refusal).collect();
         Ok(Self {
             refused,
             account,
@@ -181,8 +182,8 @@ impl ShareFetch {
     }
 
     fn find(&self, at: SessionPartition) -> Result<Arc<SharedPartition>, ErrorCode> {
-        if self.refused.contains(&at.topic_id) {
-            return Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED);
+        if let Some(error_code) = self.refused.get(&at.topic_id) {
+            return Err(*error_code);
         }
         self.broker.shared_partitions().find(&self.session.group_id, at)
     }

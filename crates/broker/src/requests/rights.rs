@@ -21,16 +21,16 @@ impl RequestContext<'_> {
         if self.authorize(operation, resource) { Ok(()) } else { Err(resource.refusal()) }
     }
 
-    /// The same for a topic that is named by its id. An unknown id passes: it has no name to check.
+    /// The same for a topic that is named by its id. An id that the published image lacks is refused, because
+    /// its partitions may be here a moment before their name is.
     pub(crate) fn check_topic_id(&self, operation: Operation, topic_id: Uuid) -> Result<(), ErrorCode> {
         if self.broker.security().authorizer().is_none() {
             return Ok(());
         }
         let image = self.broker.image();
-        image
-            .topics
-            .by_id(topic_id)
-            .map_or(Ok(()), |topic| self.check(operation, Resource::Topic(&topic.name)))
+        image.topics.by_id(topic_id).map_or(Err(ErrorCode::UNKNOWN_TOPIC_ID), |topic| {
+            self.check(operation, Resource::Topic(&topic.name))
+        })
     }
 
     /// Checks that the client may describe all of these topics.
