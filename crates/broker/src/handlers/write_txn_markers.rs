@@ -4,7 +4,7 @@
 use klamm_protocol::Reader;
 use klamm_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 
-use crate::coordinators::transactions::markers;
+use crate::coordinators::transactions::marker_writes;
 use crate::requests::RequestContext;
 use crate::response::HandlerResult;
 
@@ -13,7 +13,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let (request, broker) = (request.into_static(), context.broker.clone());
     context.respond_later(async move {
         Ok(WriteTxnMarkersResponse {
-            markers: markers::write_here(broker.coordinators(), &request.markers).await,
+            markers: marker_writes::write_here(broker.coordinators(), &request.markers).await,
         })
     })
 }

@@ -1,4 +1,4 @@
-//! Transaction markers: sent to the leaders of a transaction's partitions, and written where they arrive.
+//! Sends transaction markers to the leaders of a transaction's partitions.
 //!
 //! For each partition of `__transaction_state` that is led here one task asks its shard for markers, for as
 //! long as this broker coordinates. A marker that cannot be written now stays with the shard, which hands it
@@ -9,26 +9,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_coordinator::{
-    EndMarker, RequestContext, TransactionMarkers, TransactionResponse, TransactionShard, TransactionStep,
+    RequestContext, TransactionMarkers, TransactionResponse, TransactionShard, TransactionStep,
     WrittenMarkers,
 };
 use klamm_metadata::MetadataImage;
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::WriteTxnMarkersRequest;
 use klamm_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
-use klamm_protocol::messages::write_txn_markers_response::{
-    WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
-};
-use klamm_records::EndTxnMarker;
+use klamm_protocol::messages::write_txn_markers_response::WritableTxnMarkerResult;
 use tokio::sync::mpsc;
-use tokio::time::Instant;
 
 use super::Reply;
+use super::marker_writes::write_here;
+use crate::coordinators::Coordinators;
 use crate::coordinators::driver::moment;
-use crate::coordinators::{Coordinators, groups};
 use crate::environment::Place;
-use crate::internal_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE};
-use crate::replicas::partition::{AppendError, Appended, Partition};
+use crate::internal_topics::TRANSACTION_STATE;
+use crate::replicas::partition::Partition;
 
 /// How long to wait before a shard that still loads is asked again.
 const LOADING_PAUSE: Duration = Duration::from_millis(50);
@@ -189,13 +186,18 @@ fn written_partitions(result: &WritableTxnMarkerResult<'_>) -> Vec<(Box<str>, i3
         .topics
         .iter()
         .flat_map(|topic| topic.partitions.iter().map(|partition| (&topic.name, partition)));
-    let is_done = |error| match error {
+    let written = partitions.filter(|(topic, partition)| match partition.error_code {
         ErrorCode::NONE => true,
-        // The producer has gone on there in a later epoch: this transaction has ended.
-        ErrorCode::INVALID_PRODUCER_EPOCH => true,
+        ErrorCode::INVALID_PRODUCER_EPOCH => {
+            let (index, producer_id) = (partition.partition_index, result.producer_id);
+            tracing::warn!(
+                "{topic}-{index} refuses the marker of producer {producer_id}, because it has a later \
+                 epoch of that producer; the transaction counts as ended there"
+            );
+            true
+        }
         _ => false,
-    };
-    let written = partitions.filter(|(_, partition)| is_done(partition.error_code));
+    });
     written.map(|(topic, partition)| (topic.as_ref().into(), partition.partition_index)).collect()
 }
 
@@ -222,87 +224,4 @@ async fn write_at(
             Vec::new()
         }
     }
-}
-
-/// Writes markers to partitions that are led here, and waits until they are committed.
-pub(crate) async fn write_here(
-    coordinators: &Arc<Coordinators>,
-    markers: &[WritableTxnMarker<'_>],
-) -> Vec<WritableTxnMarkerResult<'static>> {
-    let deadline = Instant::now() + coordinators.node().request_timeout();
-    // All are appended before the first is waited for.
-    let mut results = Vec::with_capacity(markers.len());
-    let mut waits = Vec::new();
-    for (marker_at, marker) in markers.iter().enumerate() {
-        let mut topics = Vec::with_capacity(marker.topics.len());
-        for (topic_at, topic) in marker.topics.iter().enumerate() {
-            let mut partitions = Vec::with_capacity(topic.partition_indexes.len());
-            for (at, &partition_index) in topic.partition_indexes.iter().enumerate() {
-                let (error_code, wait) = match append(coordinators, marker, &topic.name, partition_index) {
-                    Ok(wait) => (ErrorCode::NONE, wait),
-                    Err(error) => (error, None),
-                };
-                waits.extend(wait.map(|wait| ((marker_at, topic_at, at), wait)));
-                partitions.push(WritableTxnMarkerPartitionResult { partition_index, error_code });
-            }
-            topics.push(WritableTxnMarkerTopicResult { name: topic.name.to_string().into(), partitions });
-        }
-        results.push(WritableTxnMarkerResult { producer_id: marker.producer_id, topics });
-    }
-    for ((marker_at, topic_at, at), wait) in waits {
-        let settled = wait.settled(deadline).await;
-        results[marker_at].topics[topic_at].partitions[at].error_code = settled.err().unwrap_or_default();
-    }
-    results
-}
-
-/// What the answer about a marker waits for.
-enum Wait {
-    Commit(Arc<Partition>, Appended),
-    Group(groups::Reply),
-}
-
-impl Wait {
-    async fn settled(self, deadline: Instant) -> Result<(), ErrorCode> {
-        match self {
-            Self::Commit(partition, appended) => partition.settled(&appended, deadline).await,
-            Self::Group(groups::Reply::Now(response)) => groups::transaction_ended(response),
-            Self::Group(groups::Reply::Later(receiver)) => match receiver.await {
-                Ok(response) => groups::transaction_ended(response),
-                Err(_) => Err(ErrorCode::NOT_LEADER_OR_FOLLOWER),
-            },
-        }
-    }
-}
-
-fn append(
-    coordinators: &Arc<Coordinators>,
-    marker: &WritableTxnMarker<'_>,
-    topic: &str,
-    index: i32,
-) -> Result<Option<Wait>, ErrorCode> {
-    let producer = (marker.producer_id, marker.producer_epoch);
-    let end =
-        EndTxnMarker { committed: marker.transaction_result, coordinator_epoch: marker.coordinator_epoch };
-    let is_v2 = marker.transaction_version >= 2;
-    let partition = coordinators.replicas().partition_by_name(topic, index)?;
-    if topic == CONSUMER_OFFSETS {
-        // The coordinator of the groups has to know in which order offsets and markers are in its log.
-        let marker = EndMarker {
-            producer_id: marker.producer_id,
-            producer_epoch: marker.producer_epoch,
-            coordinator_epoch: marker.coordinator_epoch,
-            is_commit: marker.transaction_result,
-            transaction_version: i16::from(marker.transaction_version),
-        };
-        let now = moment(coordinators.node().environment());
-        return Ok(Some(Wait::Group(coordinators.groups().end_transaction(now, index, marker))));
-    }
-    let now_ms = coordinators.node().environment().clock.now_ms();
-    let appended = match partition.append_marker(producer, end, is_v2, now_ms) {
-        // The transactions in a copy are the source's. This cluster's coordinator has nothing to end there.
-        Err(AppendError::ReadOnlyCopy { .. }) => return Ok(None),
-        appended => appended.map_err(|error| error.error_code())?,
-    };
-    Ok((!appended.is_settled()).then_some(Wait::Commit(partition, appended)))
 }

@@ -1,9 +1,10 @@
 //! The transaction coordinator: the machine of each partition of `__transaction_state` that is led here.
 //!
-//! - `markers` sends the markers that end transactions, and writes those that others send.
+//! - `markers` sends the markers that end transactions, and `marker_writes` writes them where they arrive.
 //! - `membership` makes sure that a partition belongs to a transaction before it takes the first record of
 //!   it.
 
+pub(crate) mod marker_writes;
 pub(crate) mod markers;
 pub(crate) mod membership;
 
