@@ -103,7 +103,7 @@ impl Controller {
             return Err(Refusal::new(ErrorCode::INVALID_TOPIC_EXCEPTION, reason));
         }
         if self.image.topics.by_name(name).is_some() {
-            let message = format!("topic '{name}' already exists");
+            let message = format!("Topic '{name}' already exists.");
             return Err(Refusal::new(ErrorCode::TOPIC_ALREADY_EXISTS, message));
         }
         let Some(key) = collision_key(name) else { return Ok(()) };

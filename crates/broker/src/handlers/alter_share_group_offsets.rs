@@ -9,6 +9,7 @@ use klamm_protocol::messages::{AlterShareGroupOffsetsRequest, AlterShareGroupOff
 use klamm_protocol::{ErrorCode, Reader};
 use klamm_security::acl::Operation;
 
+use crate::coordinators::group_protocols::GroupProtocol;
 use crate::handlers::group_reply;
 use crate::requests::{RequestContext, access};
 use crate::response::HandlerResult;
@@ -16,6 +17,14 @@ use crate::security::authorization::Resource;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let mut request: AlterShareGroupOffsetsRequest<'_> = context.decode(&mut body)?;
+    if let Some(reason) = GroupProtocol::Share.refusal(context.broker) {
+        let (error_code, error_message) = (ErrorCode::UNSUPPORTED_VERSION, Some(reason.into()));
+        return context.respond(&AlterShareGroupOffsetsResponse {
+            error_code,
+            error_message,
+            ..Default::default()
+        });
+    }
     let refused = take_refused(context, &mut request);
     let reply = group_reply::call(context, &request.group_id, |shard, caller| {
         shard.alter_share_group_offsets(caller, &request)

@@ -10,7 +10,7 @@ use crate::response::HandlerResult;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: ConsumerGroupDescribeRequest<'_> = context.decode(&mut body)?;
-    let groups = describe_groups!(context, request, describe_consumer_group, topics);
+    let groups = describe_groups!(context, request, Consumer, describe_consumer_group, topics);
     context.respond(&ConsumerGroupDescribeResponse { groups, ..ConsumerGroupDescribeResponse::default() })
 }
 

@@ -7,6 +7,7 @@ use klamm_protocol::messages::{DeleteShareGroupOffsetsRequest, DeleteShareGroupO
 use klamm_protocol::{ErrorCode, Reader};
 use klamm_security::acl::Operation;
 
+use crate::coordinators::group_protocols::GroupProtocol;
 use crate::coordinators::share_groups::StateErrors;
 use crate::handlers::group_reply;
 use crate::requests::{RequestContext, access};
@@ -15,6 +16,14 @@ use crate::security::authorization::Resource;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let mut request: DeleteShareGroupOffsetsRequest<'_> = context.decode(&mut body)?;
+    if let Some(reason) = GroupProtocol::Share.refusal(context.broker) {
+        let (error_code, error_message) = (ErrorCode::UNSUPPORTED_VERSION, Some(reason.into()));
+        return context.respond(&DeleteShareGroupOffsetsResponse {
+            error_code,
+            error_message,
+            ..Default::default()
+        });
+    }
     let may_read = |topic: &str| context.authorize(Operation::Read, Resource::Topic(topic));
     let refused = request.topics.extract_if(.., |topic| !may_read(&topic.topic_name));
     let refused: Vec<_> = refused.map(|topic| refused_topic(&topic.topic_name)).collect();

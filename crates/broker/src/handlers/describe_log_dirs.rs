@@ -24,11 +24,16 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         partitions.collect()
     });
     let dirs = context.broker.replicas().log_dirs().clone();
+    let may_be_cordoned = context.broker.image().metadata_version().supports_cordoned_log_dirs();
     let described = context.broker.environment().clone();
     context.respond_later(async move {
         let directories =
             described.blocking(move || dirs.describe()).await.map_err(|_| RequestError::Stopping)?;
-        let results = directories.into_iter().map(|directory| result(directory, &wanted)).collect();
+        let results = directories.into_iter().map(|mut directory| {
+            directory.is_cordoned &= may_be_cordoned;
+            result(directory, &wanted)
+        });
+        let results = results.collect();
         Ok(DescribeLogDirsResponse { results, ..DescribeLogDirsResponse::default() })
     })
 }

@@ -21,6 +21,7 @@ use klamm_protocol::{ErrorCode, Reader, Uuid};
 use klamm_security::acl::Operation;
 
 use crate::broker::Broker;
+use crate::coordinators::group_protocols::GroupProtocol;
 use crate::coordinators::share_state::ShareStateRequest;
 use crate::requests::{RequestContext, access};
 use crate::response::HandlerResult;
@@ -61,6 +62,9 @@ fn asked_of(
     context: &RequestContext<'_>,
     group: &DescribeShareGroupOffsetsRequestGroup<'_>,
 ) -> Result<Vec<Asked>, ErrorCode> {
+    if GroupProtocol::Share.refusal(context.broker).is_some() {
+        return Err(ErrorCode::UNSUPPORTED_VERSION);
+    }
     context.check(Operation::Describe, Resource::Group(&group.group_id))?;
     let broker = context.broker;
     let image = broker.image();

@@ -4,8 +4,10 @@
 /// Returns the `DescribedGroup`s for a request. `$describe` is the shard's method, and `$topics` lists the
 /// topics in its result. The three responses have the same fields, but no type in common.
 macro_rules! describe_groups {
-    ($context:ident, $request:ident, $describe:ident, $topics:ident) => {{
+    ($context:ident, $request:ident, $protocol:ident, $describe:ident, $topics:ident) => {{
         $context.check_repeats($request.group_ids.iter())?;
+        let protocol = $crate::coordinators::group_protocols::GroupProtocol::$protocol;
+        let is_off = protocol.refusal($context.broker).is_some();
         let describe = |group_id: &str| {
             let (broker, resource) =
                 ($context.broker, $crate::security::authorization::Resource::Group(group_id));
@@ -15,8 +17,14 @@ macro_rules! describe_groups {
                 group_id: group_id.to_owned().into(),
                 ..DescribedGroup::default()
             };
+            if is_off {
+                return refused(klamm_protocol::ErrorCode::UNSUPPORTED_VERSION, None);
+            }
             if let Err(error_code) = $context.check(klamm_security::acl::Operation::Describe, resource) {
                 return refused(error_code, None);
+            }
+            if group_id.is_empty() {
+                return refused(klamm_protocol::ErrorCode::INVALID_GROUP_ID, None);
             }
             let mut group = broker
                 .coordinators()

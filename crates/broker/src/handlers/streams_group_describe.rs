@@ -10,7 +10,7 @@ use crate::response::HandlerResult;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: StreamsGroupDescribeRequest<'_> = context.decode(&mut body)?;
-    let groups = describe_groups!(context, request, describe_streams_group, topics);
+    let groups = describe_groups!(context, request, Streams, describe_streams_group, topics);
     context.respond(&StreamsGroupDescribeResponse { groups, ..StreamsGroupDescribeResponse::default() })
 }
 

@@ -58,6 +58,7 @@ macro_rules! worded {
 /// Returns the refusal of an API. `None` if its handler checks each resource, or has a refusal itself.
 pub(crate) fn of(api: ApiKey) -> Option<Refusal> {
     let refusal: Refusal = match api {
+        ApiKey::ApiVersions => bare!(ApiVersionsResponse),
         ApiKey::Fetch => bare!(FetchResponse),
         ApiKey::Heartbeat => bare!(HeartbeatResponse),
         ApiKey::LeaveGroup => bare!(LeaveGroupResponse),

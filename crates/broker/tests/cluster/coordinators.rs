@@ -11,8 +11,8 @@ use klamm_protocol::messages::offset_commit_request::{
 use klamm_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use klamm_protocol::messages::streams_group_heartbeat_request::{Subtopology, TopicInfo};
 use klamm_protocol::messages::{
-    FetchRequest, FindCoordinatorRequest, OffsetCommitRequest, OffsetFetchRequest,
-    StreamsGroupHeartbeatRequest,
+    ConsumerGroupDescribeRequest, FetchRequest, FindCoordinatorRequest, OffsetCommitRequest,
+    OffsetFetchRequest, StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest,
 };
 
 use crate::cluster::cluster::{Cluster, PATIENCE, Role, eventually};
@@ -150,4 +150,14 @@ fn a_broker_serves_without_controllers_and_sends_clients_away_when_it_is_cut_off
     cluster.start_all(&[3]);
     eventually("1 serves again", || committed(&cluster, 1) == Ok(7));
     eventually("1 leads again", || fetch_error(&cluster, 1) == ErrorCode::NONE);
+}
+
+#[test]
+fn groups_of_a_protocol_that_is_off_and_groups_without_a_name_are_not_described() {
+    let cluster =
+        Cluster::started_with(&[Role::Both], &["group.coordinator.rebalance.protocols=classic,consumer"]);
+    let request = ConsumerGroupDescribeRequest { group_ids: vec!["".into()], ..Default::default() };
+    assert_eq!(cluster.ask(1, &request, 0).groups[0].error_code, ErrorCode::INVALID_GROUP_ID);
+    let request = StreamsGroupDescribeRequest { group_ids: vec!["g".into()], ..Default::default() };
+    assert_eq!(cluster.ask(1, &request, 0).groups[0].error_code, ErrorCode::UNSUPPORTED_VERSION);
 }

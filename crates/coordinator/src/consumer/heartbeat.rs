@@ -50,10 +50,10 @@ pub(crate) fn validate(
     let is_blank = |text: Option<&str>| text.is_some_and(|text| text.trim().is_empty());
     let refuse = |reason| Err(Refusal::Invalid(reason));
     match () {
-        () if needs_id && is_blank(Some(&request.member_id)) => refuse("MemberId can't be empty"),
-        () if is_blank(Some(&request.group_id)) => refuse("GroupId can't be empty"),
-        () if is_blank(request.instance_id.as_deref()) => refuse("InstanceId can't be empty"),
-        () if is_blank(request.rack_id.as_deref()) => refuse("RackId can't be empty"),
+        () if needs_id && is_blank(Some(&request.member_id)) => refuse("MemberId can't be empty."),
+        () if is_blank(Some(&request.group_id)) => refuse("GroupId can't be empty."),
+        () if is_blank(request.instance_id.as_deref()) => refuse("InstanceId can't be empty."),
+        () if is_blank(request.rack_id.as_deref()) => refuse("RackId can't be empty."),
         () if epoch < AWAY_EPOCH => refuse("MemberEpoch is invalid"),
         () if epoch == AWAY_EPOCH && request.instance_id.is_none() => refuse("InstanceId can't be null"),
         () if epoch == JOINING_EPOCH => validate_join(request),

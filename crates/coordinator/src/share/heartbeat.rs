@@ -41,9 +41,9 @@ pub(crate) fn validate(request: &ShareGroupHeartbeatRequest<'_>) -> Result<(), S
     let has_topics = request.subscribed_topic_names.as_ref().is_some_and(|topics| !topics.is_empty());
     let refuse = |reason| Err(ShareRefusal::Invalid(reason));
     match request.member_epoch {
-        _ if is_blank(Some(&request.member_id)) => refuse("MemberId can't be empty"),
-        _ if is_blank(Some(&request.group_id)) => refuse("GroupId can't be empty"),
-        _ if is_blank(request.rack_id.as_deref()) => refuse("RackId can't be empty"),
+        _ if is_blank(Some(&request.member_id)) => refuse("MemberId can't be empty."),
+        _ if is_blank(Some(&request.group_id)) => refuse("GroupId can't be empty."),
+        _ if is_blank(request.rack_id.as_deref()) => refuse("RackId can't be empty."),
         JOINING_EPOCH if !has_topics => refuse("SubscribedTopicNames must be given when joining"),
         LEAVING_EPOCH.. => Ok(()),
         _ => refuse("MemberEpoch is invalid"),

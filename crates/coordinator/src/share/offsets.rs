@@ -42,10 +42,10 @@ impl Draft<'_> {
             let topic = cluster.topic(&wanted.topic_name);
             let count = topic.map_or(0, |topic| topic.partition_count() as i32);
             let mut indexes = BTreeSet::new();
-            let answer = |index, error_code| AlterShareGroupOffsetsResponsePartition {
+            let answer = |index, error_code: ErrorCode| AlterShareGroupOffsetsResponsePartition {
                 partition_index: index,
                 error_code,
-                ..AlterShareGroupOffsetsResponsePartition::default()
+                error_message: error_code.is_error().then(|| "there is no such topic or partition".into()),
             };
             let topic_id = topic.map_or(Uuid::ZERO, |topic| topic.id);
             let answered = wanted.partitions.iter().map(|partition| {

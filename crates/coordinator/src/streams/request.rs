@@ -18,10 +18,10 @@ pub(crate) fn validate(request: &StreamsGroupHeartbeatRequest<'_>) -> Result<(),
         () if request.topology.as_ref().is_some_and(has_regex) => {
             refuse("Regular expressions for source topics are not supported")
         }
-        () if is_blank(Some(&request.member_id)) => refuse("MemberId can't be empty"),
-        () if is_blank(Some(&request.group_id)) => refuse("GroupId can't be empty"),
-        () if is_blank(request.instance_id.as_deref()) => refuse("InstanceId can't be empty"),
-        () if is_blank(request.rack_id.as_deref()) => refuse("RackId can't be empty"),
+        () if is_blank(Some(&request.member_id)) => refuse("MemberId can't be empty."),
+        () if is_blank(Some(&request.group_id)) => refuse("GroupId can't be empty."),
+        () if is_blank(request.instance_id.as_deref()) => refuse("InstanceId can't be empty."),
+        () if is_blank(request.rack_id.as_deref()) => refuse("RackId can't be empty."),
         () if epoch < AWAY_EPOCH => refuse("MemberEpoch is invalid"),
         () if epoch == AWAY_EPOCH && request.instance_id.is_none() => refuse("InstanceId can't be null"),
         () if epoch == JOINING_EPOCH => validate_join(request),
