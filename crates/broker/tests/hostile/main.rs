@@ -2,6 +2,14 @@
 //! memory stays bounded, and everybody else is served as if nothing were.
 
 mod batches;
+mod extremes;
 mod frames;
+mod limits;
+#[allow(dead_code)]
+#[path = "../../../protocol/generator/parse.rs"]
+mod parse;
 mod running;
+#[allow(dead_code)]
+#[path = "../../../protocol/generator/schema.rs"]
+mod schema;
 mod slow_peers;

@@ -2,8 +2,8 @@
 
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::path::Path;
-use std::sync::mpsc::channel;
+use std::path::{Path, PathBuf};
+use std::sync::mpsc::{Receiver, channel};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
@@ -16,7 +16,9 @@ use klamm_protocol::messages::create_topics_request::{CreatableTopic, CreateTopi
 use klamm_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use klamm_protocol::messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use klamm_protocol::messages::{CreateTopicsResponse, FetchResponse, ProduceResponse};
-use klamm_protocol::{Decode, Encode, ErrorCode, Reader, Records, Request, Writer, frame, header};
+use klamm_protocol::{
+    Decode, Encode, ErrorCode, IntoStatic, Reader, Records, Request, Writer, frame, header,
+};
 
 const PRODUCE_VERSION: i16 = 9;
 const FETCH_VERSION: i16 = 12;
@@ -33,8 +35,10 @@ enum Beside {
 
 /// A broker in a folder of its own, stopped when dropped.
 pub(crate) struct Running {
-    threads: Arc<WorkerThreads>,
+    node: Node,
     pub(crate) address: SocketAddr,
+    pub(crate) controller_address: SocketAddr,
+    folder: PathBuf,
     _data: tempfile::TempDir,
     _beside: Beside,
 }
@@ -43,52 +47,53 @@ impl Running {
     /// A broker with these settings and a topic `t` of one partition.
     pub(crate) fn start(settings: &[&str]) -> Self {
         let guard = MEMORY.read().unwrap_or_else(PoisonError::into_inner);
-        Self::start_beside(Beside::Others { _guard: guard }, settings)
+        Self::start_beside(Beside::Others { _guard: guard }, None, settings)
     }
 
     /// The same while no other test runs a broker, so that [`resident_bytes`] tells of this one.
     pub(crate) fn start_alone(settings: &[&str]) -> Self {
-        let guard = MEMORY.write().unwrap_or_else(PoisonError::into_inner);
-        Self::start_beside(Beside::Nobody { _guard: guard }, settings)
+        Self::start_alone_in(None, settings)
     }
 
-    fn start_beside(beside: Beside, settings: &[&str]) -> Self {
+    /// The same in a folder that is kept, if one is given.
+    pub(crate) fn start_alone_in(folder: Option<PathBuf>, settings: &[&str]) -> Self {
+        let guard = MEMORY.write().unwrap_or_else(PoisonError::into_inner);
+        Self::start_beside(Beside::Nobody { _guard: guard }, folder, settings)
+    }
+
+    fn start_beside(beside: Beside, folder: Option<PathBuf>, settings: &[&str]) -> Self {
         let data = tempfile::tempdir().unwrap();
-        let listeners = ["listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0"];
-        let set = listeners.iter().chain(settings).map(|setting| (*setting).to_owned()).collect();
-        let options = Options { file: None, set, data: Some(data.path().to_owned()), listen: None };
-        let loaded = load(&options).unwrap();
-        let threads = Arc::new(WorkerThreads::start(1).unwrap());
-        let environment = Environment {
-            network: Arc::new(TcpNetwork),
-            disk: Arc::new(RealDisk),
-            clock: Arc::new(SystemClock),
-            random: Arc::new(SystemRandom),
-            executors: threads.clone(),
-            log_level: Arc::default(),
-        };
-        let (report, started) = channel();
-        let starting = environment.clone();
-        environment.spawn(Place::Control, move || async move {
-            let server: Server = klamm_broker::start(loaded, starting).await.unwrap();
-            let broker = server.addresses().iter().find(|(name, _)| name == "PLAINTEXT").unwrap().1;
-            report.send(broker).unwrap();
-            std::future::pending::<()>().await;
-        });
-        let running = Self { threads, address: started.recv().unwrap(), _data: data, _beside: beside };
+        let folder = folder.unwrap_or_else(|| data.path().to_owned());
+        let (node, [address, controller_address]) = Node::start(&folder, settings);
+        let running = Self { node, address, controller_address, folder, _data: data, _beside: beside };
         running.client().create_topic("t");
         running
     }
 
+    /// Stops the broker in order.
+    pub(crate) fn stop(&mut self) {
+        drop(self.node.stop.take());
+        self.node.stopped.recv().unwrap();
+        self.node.threads.stop();
+    }
+
+    /// Stops the broker, and starts it on the same folder with these settings.
+    pub(crate) fn restart(&mut self, settings: &[&str]) {
+        self.stop();
+        (self.node, [self.address, self.controller_address]) = Node::start(&self.folder, settings);
+    }
+
     pub(crate) fn connect(&self) -> TcpStream {
-        let stream = TcpStream::connect(self.address).unwrap();
-        stream.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
-        stream.set_nodelay(true).unwrap();
-        stream
+        connect(self.address)
     }
 
     pub(crate) fn client(&self) -> Client {
-        Client { stream: self.connect() }
+        self.client_of(self.address)
+    }
+
+    /// A client of one of the listeners.
+    pub(crate) fn client_of(&self, address: SocketAddr) -> Client {
+        Client { stream: connect(address) }
     }
 
     /// A client that comes now can write, and reads what it wrote.
@@ -104,7 +109,53 @@ impl Running {
     }
 }
 
-impl Drop for Running {
+fn connect(address: SocketAddr) -> TcpStream {
+    let stream = TcpStream::connect(address).unwrap();
+    stream.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
+    stream.set_nodelay(true).unwrap();
+    stream
+}
+
+/// One start of the broker.
+struct Node {
+    threads: Arc<WorkerThreads>,
+    stop: Option<tokio::sync::oneshot::Sender<()>>,
+    stopped: Receiver<()>,
+}
+
+impl Node {
+    /// Returns the node, and the addresses of its broker and its controller.
+    fn start(folder: &Path, settings: &[&str]) -> (Self, [SocketAddr; 2]) {
+        let listeners = ["listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0"];
+        let set = listeners.iter().chain(settings).map(|setting| (*setting).to_owned()).collect();
+        let options = Options { file: None, set, data: Some(folder.to_owned()), listen: None };
+        let loaded = load(&options).unwrap();
+        let threads = Arc::new(WorkerThreads::start(1).unwrap());
+        let environment = Environment {
+            network: Arc::new(TcpNetwork),
+            disk: Arc::new(RealDisk),
+            clock: Arc::new(SystemClock),
+            random: Arc::new(SystemRandom),
+            executors: threads.clone(),
+            log_level: Arc::default(),
+        };
+        let ((report, started), (end, stopped)) = (channel(), channel());
+        let (stop, stopping) = tokio::sync::oneshot::channel::<()>();
+        let starting = environment.clone();
+        environment.spawn(Place::Control, move || async move {
+            let server: Server = klamm_broker::start(loaded, starting).await.unwrap();
+            let address =
+                |wanted: &str| server.addresses().iter().find(|(name, _)| name == wanted).unwrap().1;
+            report.send(["PLAINTEXT", "CONTROLLER"].map(address)).unwrap();
+            let _ = stopping.await;
+            server.stop().await.unwrap();
+            let _ = end.send(());
+        });
+        (Self { threads, stop: Some(stop), stopped }, started.recv().unwrap())
+    }
+}
+
+impl Drop for Node {
     fn drop(&mut self) {
         self.threads.stop();
     }
@@ -121,6 +172,10 @@ impl Client {
         frame::encode_request(&mut writer, request, version, 5, Some("hostile")).unwrap();
         self.stream.write_all(writer.as_bytes()).unwrap();
         read_frame(&mut self.stream).unwrap()
+    }
+
+    pub(crate) fn ask<R: Request + Encode>(&mut self, request: &R, version: i16) -> R::Response<'static> {
+        decode::<R, R::Response<'_>>(&self.call(request, version), version).into_static()
     }
 
     fn create_topic(&mut self, name: &str) {
