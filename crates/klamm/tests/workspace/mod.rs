@@ -2,6 +2,7 @@
 //!
 //! `cargo metadata` says who depends on whom; the rest is read from the sources.
 
+mod broker_folders;
 mod builds;
 mod patterns;
 
