@@ -1,9 +1,11 @@
 //! Bugs of consumer groups (KIP-848), share groups and streams groups.
 
+use klamm_protocol::coordinator_record::ShareKey;
+use klamm_protocol::messages::fetch_response::PartitionData;
 use klamm_protocol::messages::{
-    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, IncrementalAlterConfigsRequest,
-    OffsetCommitResponse, ReadShareGroupStateResponse, ShareAcknowledgeRequest,
-    StreamsGroupHeartbeatResponse,
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, FetchResponse,
+    IncrementalAlterConfigsRequest, OffsetCommitResponse, ReadShareGroupStateResponse,
+    ShareAcknowledgeRequest, StreamsGroupHeartbeatResponse,
 };
 use klamm_protocol::{ApiKey, ErrorCode};
 
@@ -69,6 +71,15 @@ impl Plants {
                     subtopologies.for_each(|tasks| tasks.partitions = (0..PARTITIONS).collect());
                 });
             }
+            ApiKey::Fetch if call.is_from_node && self.is(Plant::ShareStatePruned) => {
+                change::<FetchResponse<'_>>(body, call.version, |response| {
+                    let partitions = response.responses.iter_mut().flat_map(|topic| &mut topic.partitions);
+                    let with_snapshots =
+                        partitions.filter(|partition| has_uncommitted_share_snapshot(partition));
+                    with_snapshots
+                        .for_each(|partition| partition.log_start_offset = partition.high_watermark);
+                });
+            }
             ApiKey::ReadShareGroupState if self.is(Plant::ShareStateLost) => {
                 change::<ReadShareGroupStateResponse<'_>>(body, call.version, |response| {
                     let partitions = response.results.iter_mut().flat_map(|topic| &mut topic.partitions);
@@ -78,6 +89,20 @@ impl Plants {
             _ => {}
         }
     }
+}
+
+/// Fetches name topics by id, so the state of share groups is known by its keys.
+fn has_uncommitted_share_snapshot(partition: &PartitionData<'_>) -> bool {
+    let is_snapshot = |bytes: &[u8]| match ShareKey::decode(bytes) {
+        Ok(key @ ShareKey::ShareSnapshot(_)) => key.to_bytes().is_ok_and(|again| again == bytes),
+        _ => false,
+    };
+    let bytes = partition.records.as_ref().and_then(|records| records.as_bytes()).unwrap_or_default();
+    let batches = klamm_records::batches(bytes).map_while(Result::ok);
+    batches.filter(|batch| batch.header().base_offset >= partition.high_watermark).any(|batch| {
+        let Ok(mut records) = batch.records(Default::default()) else { return false };
+        records.next_record().ok().flatten().and_then(|record| record.key).is_some_and(is_snapshot)
+    })
 }
 
 fn accept_commits(body: &mut Vec<u8>, version: i16, despite: &[ErrorCode]) {

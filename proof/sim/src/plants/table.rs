@@ -128,6 +128,8 @@ plants! {
         "a record is delivered more often than its group allows";
     ShareStateLost, "share-state-lost", Shares, Three, Failover,
         "a new leader loads a share partition without its acknowledgements";
+    ShareStatePruned, "share-state-pruned", Shares, Three, Failover,
+        "share state is deleted from its log as soon as a snapshot is appended";
     MirrorSkips, "mirror-skips", Mirrors, One, Mixed,
         "a mirror leaves out a batch";
     OffsetBeyondCopy, "offset-beyond-copy", Mirrors, One, Mixed,
