@@ -4,12 +4,12 @@
 use std::sync::Arc;
 
 use klamm_metadata::MetadataRecord;
-use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::{
     CreateDelegationTokenRequest, CreateDelegationTokenResponse, DelegationTokenRecord,
     ExpireDelegationTokenRequest, ExpireDelegationTokenResponse, RemoveDelegationTokenRecord,
     RenewDelegationTokenRequest, RenewDelegationTokenResponse,
 };
+use klamm_protocol::{ErrorCode, STRING_BYTES_MAX};
 
 use crate::RECORDS_PER_DECISION_MAX;
 use crate::state::{Controller, Decision, Step};
@@ -74,6 +74,12 @@ impl Controller {
             expiration_timestamp,
             token_id: token_id.clone().into(),
         };
+        // Kafka cannot load a metadata log with a longer string, and every user may ask for a token.
+        let principals = record.renewers.iter().chain([&record.owner, &record.requester]);
+        if principals.map(|principal| principal.len()).sum::<usize>() > STRING_BYTES_MAX {
+            let error_code = ErrorCode::INVALID_REQUEST;
+            return Decision::nothing(CreateDelegationTokenResponse { error_code, ..response });
+        }
         let response = CreateDelegationTokenResponse {
             issue_timestamp_ms: now_ms,
             expiry_timestamp_ms: expiration_timestamp,

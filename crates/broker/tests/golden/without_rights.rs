@@ -126,3 +126,17 @@ fn everything(admin: &mut Connection<'_>, layouts: &Layouts, topic_id: &Value) -
     };
     views.map(view).into()
 }
+
+#[test]
+fn a_user_without_rights_gets_no_token_that_kafka_could_not_read() {
+    let layouts = Layouts::load();
+    let node = Node::start("tokens", &layouts);
+    player::play(&node, &layouts, &Flow { name: "secret".to_owned(), text: SECRETS.to_owned() });
+    let mut nobody = Connection::open(node.sasl_address.unwrap(), "nobody", &layouts);
+    assert_eq!(logins::log_in(&mut nobody, "nobody", "pw", "SCRAM-SHA-256")["ErrorCode"], 0);
+    for (length, error_code) in [(1000, 0), (32_767, 42)] {
+        let renewer = json!({"PrincipalType": "User", "PrincipalName": "x".repeat(length)});
+        let answer = nobody.call("CreateDelegationToken", 2, &json!({"Renewers": [renewer]}));
+        assert_eq!(answer["ErrorCode"], error_code);
+    }
+}
