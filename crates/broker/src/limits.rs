@@ -229,6 +229,9 @@ pub(crate) const LIGHT_FRAME_BYTES_MAX: usize = 64 * 1024;
 /// The same for Produce, whose bytes are mostly records, and Fetch, which names every partition of a client.
 pub(crate) const LIGHT_RECORDS_BYTES_MAX: usize = 16 << 20;
 
+/// The same in the bytes that the compressed batches of a Produce request inflate to.
+pub(crate) const LIGHT_INFLATED_BYTES_MAX: usize = 32 << 20;
+
 /// The same in array elements, or in batches of a mirror's writes. Long strings make elements count for more.
 pub(crate) const LIGHT_ELEMENTS_MAX: usize = 20_000;
 

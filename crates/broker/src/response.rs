@@ -122,6 +122,23 @@ pub(crate) enum RequestError {
 /// A handler's result.
 pub(crate) type HandlerResult = Result<Outcome, RequestError>;
 
+impl Outcome {
+    /// Waits for the response. That of a request without one is empty.
+    pub(crate) async fn response(self, api: ApiKey, received_at: Instant) -> Result<Response, RequestError> {
+        match self {
+            Self::Respond(response) | Self::Last(response) => Ok(response),
+            Self::Later(later) | Self::BlocksConnection(later) => later.await,
+            Self::Silent => Ok(Response {
+                bytes: Vec::new(),
+                slices: Vec::new(),
+                api,
+                received_at,
+                error_codes: Vec::new(),
+            }),
+        }
+    }
+}
+
 impl Responder {
     /// The whole frame of an answer.
     pub(crate) fn encode(&self, message: &impl Encode) -> Result<Response, RequestError> {

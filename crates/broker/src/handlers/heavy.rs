@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use crate::broker::Broker;
 use crate::limits::{LIGHT_FRAME_BYTES_MAX, LIGHT_RECORDS_BYTES_MAX};
 use crate::requests::RequestContext;
-use crate::response::{HandlerResult, Outcome, RequestError, Response};
+use crate::response::{HandlerResult, LaterResponse, Outcome, RequestError};
 use crate::security::peer::Peer;
 
 /// Handles a frame that arrived at the given time.
@@ -30,23 +30,20 @@ pub(super) fn frame_bytes_max(api: ApiKey) -> usize {
 pub(super) fn hand_over(context: &RequestContext<'_>, frame: &[u8], handle: Handle) -> Outcome {
     let (broker, peer, frame) = (context.broker.clone(), context.peer.clone(), frame.to_vec());
     let (api, received_at) = (context.responder().api, context.received_at());
+    let handle = move || handle(&broker, &peer, &frame, received_at);
+    Outcome::BlocksConnection(run(context.broker, api, received_at, handle))
+}
+
+/// Runs a handler on the thread for heavy requests, and waits there for its response.
+pub(super) fn run(
+    broker: &Broker,
+    api: ApiKey,
+    received_at: Instant,
+    handle: impl FnOnce() -> HandlerResult + Send + 'static,
+) -> LaterResponse {
     let (mut respond, response) = oneshot::channel();
     let task = move || async move {
-        let handled = handle(&broker, &peer, &frame, received_at);
-        drop(frame);
-        let answer = async {
-            match handled? {
-                Outcome::Respond(response) | Outcome::Last(response) => Ok(response),
-                Outcome::Later(later) | Outcome::BlocksConnection(later) => later.await,
-                Outcome::Silent => Ok(Response {
-                    bytes: Vec::new(),
-                    slices: Vec::new(),
-                    api,
-                    received_at,
-                    error_codes: Vec::new(),
-                }),
-            }
-        };
+        let answer = async move { handle()?.response(api, received_at).await };
         let answer = tokio::select! {
             biased;
             answer = answer => answer,
@@ -54,6 +51,6 @@ pub(super) fn hand_over(context: &RequestContext<'_>, frame: &[u8], handle: Hand
         };
         let _ = respond.send(answer);
     };
-    context.broker.environment().executors.spawn_heavy(Box::new(move || Box::pin(task())));
-    Outcome::BlocksConnection(Box::pin(async move { response.await.unwrap_or(Err(RequestError::Stopping)) }))
+    broker.environment().executors.spawn_heavy(Box::new(move || Box::pin(task())));
+    Box::pin(async move { response.await.unwrap_or(Err(RequestError::Stopping)) })
 }

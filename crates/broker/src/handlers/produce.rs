@@ -27,6 +27,7 @@ use super::produce_from_mirror;
 use super::produce_in_transaction::{self, Verified};
 use crate::handlers::leader_endpoints::leader_endpoints;
 use crate::internal_topics;
+use crate::limits::LIGHT_INFLATED_BYTES_MAX;
 use crate::replicas::partition::{
     Acks, AppendError, Appended, HostedTopic, HostedTopics, Partition, TransactionRules,
 };
@@ -57,7 +58,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         }
     }
     let Produced { response, waits, first_error } =
-        append(context, &request, may_transact, &Verified::default());
+        append(context, &request, may_transact, &Verified::default())?;
     if request.acks == 0 {
         return match first_error {
             None => Ok(Outcome::Silent),
@@ -113,13 +114,14 @@ pub(super) struct Produced {
     pub(super) first_error: Option<String>,
 }
 
-/// Appends all records of a request, if the client may.
+/// Appends all records of a request, if the client may. All batches are checked before the first is appended,
+/// so that a request whose records inflate to too much can still leave the worker.
 pub(super) fn append(
     context: &RequestContext<'_>,
     request: &ProduceRequest<'_>,
     right: Result<(), ErrorCode>,
     verified: &Verified,
-) -> Produced {
+) -> Result<Produced, RequestError> {
     // Borrowed throughout: threads that count references to the same topic slow each other down.
     let hosted = context.broker.replicas().hosted();
     let mut produce = Produce {
@@ -130,9 +132,21 @@ pub(super) fn append(
         waits: Vec::new(),
         first_error: None,
         leaders: BTreeSet::new(),
+        bytes: batches(request).map(<[u8]>::len).sum(),
     };
-    let responses =
-        request.topic_data.iter().enumerate().map(|(at, topic)| produce.topic(at, topic)).collect();
+    let mut checked = Vec::with_capacity(request.topic_data.len());
+    for data in &request.topic_data {
+        let topic = produce.find(data);
+        for partition_data in &data.partition_data {
+            checked.push(match topic {
+                Ok(topic) => produce.check(topic, data, partition_data)?,
+                Err(error_code) => Err(Refusal::from(error_code)),
+            });
+        }
+    }
+    let mut checked = checked.into_iter();
+    let topics = request.topic_data.iter().enumerate();
+    let responses = topics.map(|(at, topic)| produce.topic(at, topic, &mut checked)).collect();
     let Produce { waits, first_error, leaders, .. } = produce;
     let node_endpoints =
         leader_endpoints(context.broker, &context.peer.listener, &leaders, |broker, endpoint| NodeEndpoint {
@@ -142,7 +156,11 @@ pub(super) fn append(
             rack: broker.rack.clone().map(Into::into),
         });
     let throttle_time_ms = throttle(context, request);
-    Produced { response: ProduceResponse { responses, node_endpoints, throttle_time_ms }, waits, first_error }
+    Ok(Produced {
+        response: ProduceResponse { responses, node_endpoints, throttle_time_ms },
+        waits,
+        first_error,
+    })
 }
 
 /// An append whose answer waits until its records are where `acks` wants them.
@@ -182,7 +200,12 @@ struct Produce<'p> {
     first_error: Option<String>,
     /// Who leads what is refused.
     leaders: BTreeSet<i32>,
+    /// Of all batches of the request.
+    bytes: usize,
 }
+
+/// A batch that is ready for its partition.
+type Checked<'p, 'r> = Result<(&'p Arc<Partition>, AcceptedBatch<'r>), Refusal>;
 
 /// Why a partition's records were not appended, as the answer tells it.
 pub(super) struct Refusal {
@@ -200,14 +223,18 @@ impl From<ErrorCode> for Refusal {
 }
 
 impl<'p> Produce<'p> {
-    fn topic(&mut self, topic_at: usize, data: &TopicProduceData<'_>) -> TopicProduceResponse<'static> {
-        let topic = self.find(data);
+    /// Appends a topic's batches, which are the next of `checked`.
+    fn topic<'r>(
+        &mut self,
+        topic_at: usize,
+        data: &TopicProduceData<'_>,
+        checked: &mut impl Iterator<Item = Checked<'p, 'r>>,
+    ) -> TopicProduceResponse<'static> {
         let mut partition_responses = Vec::with_capacity(data.partition_data.len());
-        for (partition_at, partition_data) in data.partition_data.iter().enumerate() {
-            let outcome = match &topic {
-                Ok(topic) => self.append(*topic, data, partition_data, (topic_at, partition_at)),
-                Err(error_code) => Err(Refusal::from(*error_code)),
-            };
+        for ((partition_at, partition_data), checked) in data.partition_data.iter().enumerate().zip(checked) {
+            let outcome = checked.and_then(|(partition, batch)| {
+                Ok((partition, self.append_batch(partition, batch, (topic_at, partition_at))?))
+            });
             partition_responses.push(match outcome {
                 Ok((partition, appended)) => {
                     let answer = success(partition_data.index, &appended);
@@ -247,24 +274,31 @@ impl<'p> Produce<'p> {
         self.context.version >= TOPIC_IDS_SINCE
     }
 
-    fn append(
+    /// Validates one partition's batch. On a worker it may inflate to its share of what a worker takes.
+    fn check<'r>(
         &self,
         topic: Option<&'p HostedTopic>,
         topic_data: &TopicProduceData<'_>,
-        data: &PartitionProduceData<'_>,
-        place: (usize, usize),
-    ) -> Result<(&'p Arc<Partition>, Appended), Refusal> {
+        data: &'r PartitionProduceData<'_>,
+    ) -> Result<Checked<'p, 'r>, RequestError> {
         let Some(partition) = topic.and_then(|topic| topic.partition(data.index)) else {
-            return Err(self.not_here(topic_data, data.index));
+            return Ok(Err(self.not_here(topic_data, data.index)));
         };
-        let records = data.records.as_ref().and_then(|records| records.as_bytes());
-        let records = records.ok_or(ErrorCode::INVALID_RECORD)?;
+        let Some(records) = data.records.as_ref().and_then(|records| records.as_bytes()) else {
+            return Ok(Err(ErrorCode::INVALID_RECORD.into()));
+        };
         let mut rules = partition.produce_rules(self.context.now_ms);
         rules.zstd_allowed = self.context.version >= ZSTD_SINCE;
-        let batch =
-            validate_produce(records, &rules).map_err(|error| Refusal::invalid(error).by(partition))?;
-        let appended = self.append_batch(partition, batch, place)?;
-        Ok((partition, appended))
+        if self.context.is_on_worker() {
+            let share = records.len().saturating_mul(LIGHT_INFLATED_BYTES_MAX / self.bytes.max(1));
+            rules.limits.batch_bytes_max = rules.limits.batch_bytes_max.min(share);
+        }
+        let batch = validate_produce(records, &rules);
+        self.context.leave_worker_if(matches!(
+            batch,
+            Err(ProduceError::Records(RecordError::BatchTooLarge { .. }))
+        ))?;
+        Ok(batch.map(|batch| (partition, batch)).map_err(|error| Refusal::invalid(error).by(partition)))
     }
 
     /// Says why a partition is not here, and who leads it.

@@ -13,6 +13,7 @@ use klamm_protocol::messages::{
     ApiVersionsRequest, FindCoordinatorRequest, ListGroupsRequest, ListTransactionsRequest, MetadataRequest,
 };
 use klamm_protocol::{ErrorCode, REQUEST_WEIGHT_MAX, STRING_BYTES_MAX, Uuid};
+use klamm_records::{BatchBuilder, Codec, Compression, NewRecord};
 
 use crate::extremes::{self, Extreme, Sample};
 use crate::running::{Running, read_frame, resident_bytes};
@@ -184,4 +185,20 @@ fn a_string_that_kafka_would_not_read_closes_the_connection() {
     };
     assert!(is_answered(STRING_BYTES_MAX));
     assert!(!is_answered(STRING_BYTES_MAX + 1));
+}
+
+#[test]
+fn records_that_inflate_to_much_are_checked_off_the_worker_and_appended_once() {
+    let running = Running::start_alone(&[]);
+    let mut batch = BatchBuilder::new(0).codec(Codec::new(Compression::Zstd));
+    let value = vec![0; 1 << 20];
+    (0..200).for_each(|_| batch.append(&NewRecord { value: Some(&value), ..NewRecord::default() }));
+    let batch = batch.build();
+    let mut client = running.client();
+    let mut offsets = (0..).step_by(200);
+    while processor_ms("klamm-heavy") < 200 {
+        assert_eq!(client.produce("t", &batch), (ErrorCode::NONE, offsets.next().unwrap()));
+        assert!(processor_ms("klamm-worker") < WORKER_MS_MAX);
+    }
+    running.serves_others();
 }
