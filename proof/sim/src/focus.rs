@@ -15,6 +15,8 @@ pub enum Focus {
     Failover,
     /// One node is cut off from the others for long, and goes on answering clients from what it knew.
     Deposed,
+    /// One node is cut off and nothing else fails. The clients must be served before it is back.
+    Stranded,
     /// Brokers stop one after the other, and the one with the fewest records returns first.
     Dwindling,
 }
@@ -23,14 +25,15 @@ impl Focus {
     /// Returns the focus of a seed when none is asked for.
     pub fn of_seed(seed: u64) -> Self {
         use Focus::*;
-        *Dice::new(seed, "focus")
-            .pick(&[Mixed, Mixed, Mixed, Mixed, Power, Unflushed, Failover, Failover, Deposed, Dwindling])
+        *Dice::new(seed, "focus").pick(&[
+            Mixed, Mixed, Mixed, Mixed, Power, Unflushed, Failover, Failover, Deposed, Dwindling, Stranded,
+        ])
     }
 
     /// Returns in how many of a hundred runs the nodes flush before they answer.
     pub(crate) fn durable_percent(self) -> u64 {
         match self {
-            Self::Mixed | Self::Failover | Self::Deposed => 60,
+            Self::Mixed | Self::Failover | Self::Deposed | Self::Stranded => 60,
             Self::Dwindling => 30,
             Self::Power => 100,
             Self::Unflushed => 0,
@@ -45,7 +48,7 @@ impl Focus {
                 Kill, Kill, Power, Restart, Fall, Shortage, IoError, Clock, Cut, Cut, Weather, SlowDisk,
                 Pause, Heal, DiskFails, Block, Block, Block, Block,
             ],
-            Self::Deposed => &[Cut, Cut, Pause, Clock],
+            Self::Deposed | Self::Stranded => &[Cut, Cut, Pause, Clock],
             Self::Dwindling => &[Cut, SlowDisk, Clock],
             Self::Power => &[Power, Power, Fall, SlowDisk],
             Self::Unflushed => &[Power, Power, Fall, Weather, Block],

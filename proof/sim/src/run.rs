@@ -1,5 +1,6 @@
 //! One run: a cluster, clients, and a schedule of misfortunes, all from one seed.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -8,7 +9,7 @@ use klamm_log::disk::simulated::{Crash, Fault, Operation, Options, SimulatedDisk
 use tokio::task::{JoinHandle, LocalSet, spawn_local};
 use tokio::time::Instant;
 
-use crate::check::{Checks, Counts, differences};
+use crate::check::{Checks, Counts, differences, lost_by_compaction};
 use crate::clock::WallClock;
 use crate::cluster::{CAPACITY_BYTES, Cluster};
 use crate::focus::Focus;
@@ -42,6 +43,13 @@ pub struct Scenario {
     pub without: Without,
     /// Whether the history has the details.
     pub has_details: bool,
+}
+
+impl Scenario {
+    /// Whether a majority works throughout, so that clients must make progress beside the cut-off node.
+    pub(crate) fn is_stranded(&self) -> bool {
+        self.focus == Focus::Stranded && self.shape != Shape::One
+    }
 }
 
 /// What came of a run.
@@ -106,7 +114,9 @@ impl Run {
         let has_dynamic_voters = shape != Shape::One && Dice::new(seed, "quorum").percent(50);
         let layout = Layout { shape, has_dynamic_voters, is_durable };
         let store = suite.is_tiered().then(|| Store::new(seed, plants.clone(), trace.clone()));
-        let workload = Workload::new(seed, suite, layout, net.clone(), checks.clone(), trace.clone(), store);
+        let mut workload =
+            Workload::new(seed, suite, layout, net.clone(), checks.clone(), trace.clone(), store);
+        workload.is_stranded = scenario.is_stranded();
         let machine = |node| machine(seed, node, &workload, &plants);
         let machines = (0..shape.nodes()).map(machine).collect();
         let cluster = Cluster::new(machines, net.clone(), checks.clone(), trace.clone(), dice, is_durable);
@@ -150,6 +160,9 @@ impl Run {
             return Ok(());
         }
         self.workload.store.iter().for_each(Store::heal);
+        if self.workload.is_stranded && self.without.clients.is_empty() {
+            self.workload.demand_progress().await?;
+        }
         // Transactions time out by the wall clock, as in Kafka: no clock may stay behind the start of one.
         self.cluster.machines().for_each(|machine| machine.clock.set_ahead(self.schedule.clock_jumps_ms()));
         match self.schedule.ends_gently {
@@ -303,21 +316,29 @@ impl Run {
             // A tiered replica may have no local batch left to tell its end.
             self.compare(&partition.to_string(), self.workload.store.is_none())?;
         }
-        for topic in ["__consumer_offsets", "__transaction_state", "__share_group_state"] {
-            (0..2).try_for_each(|index| self.compare(&format!("{topic}-{index}"), false))?;
+        for topic in ["__consumer_offsets", "__transaction_state", "__share_group_state", workload::CHANGELOG]
+        {
+            for folder in (0..2).map(|index| format!("{topic}-{index}")) {
+                lost_by_compaction(&self.held(&folder))?.iter().for_each(|lost| self.trace.violation(lost));
+                if !self.workload.is_compacting() {
+                    self.compare(&folder, false)?;
+                }
+            }
         }
+        self.compare(&format!("{}-0", workload::UNCLEAN_TOPIC), false)?;
         self.compare("__cluster_metadata-0", false)
     }
 
     fn compare(&self, folder: &str, are_in_sync: bool) -> Result<(), String> {
-        let held = self.cluster.machines().filter_map(|machine| {
-            let dir = machine.replica_dir(folder)?;
-            Some((machine.node, &machine.disk, dir))
-        });
-        let held: Vec<_> = held.collect();
-        let found = differences(&held, are_in_sync)?;
+        let found = differences(&self.held(folder), are_in_sync)?;
         found.iter().for_each(|difference| self.trace.violation(difference));
         Ok(())
+    }
+
+    /// Returns the replicas of a partition: the node, its disk, and the folder on it.
+    fn held(&self, folder: &str) -> Vec<(usize, &SimulatedDisk, PathBuf)> {
+        let machines = self.cluster.machines();
+        machines.filter_map(|it| Some((it.node, &it.disk, it.replica_dir(folder)?))).collect()
     }
 }
 
@@ -333,6 +354,7 @@ pub(crate) fn machine(seed: u64, node: usize, workload: &Workload, plants: &Plan
     let Workload { layout, net, trace, store, .. } = workload;
     let dice = Dice::new(seed, &format!("machine {node}"));
     let mut settings = layout.settings(node, layout.is_durable && !plants.ignores_flushing());
+    settings.extend(workload.upkeep_settings());
     settings.extend(plants.settings());
     settings.extend(store.iter().flat_map(|_| workload.tier_settings()));
     let options = Options { seed: dice.next(), capacity_bytes: CAPACITY_BYTES, ..Options::default() };

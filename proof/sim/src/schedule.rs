@@ -13,6 +13,9 @@ use crate::random::Dice;
 use crate::run::Scenario;
 use crate::suite::Suite;
 
+/// After so long the others have noticed that a node is cut off, and what was under way has arrived.
+const STRANDED_GRACE_MS: u64 = 6000;
+
 /// Something that goes wrong, or an end of it.
 #[derive(Clone, Debug)]
 pub(crate) enum Misfortune {
@@ -96,6 +99,10 @@ impl Schedule {
         let has_disk_faults = power_losses.is_none();
         let mut draw =
             Draw { dice, nodes, focus, may_lose_records, power_losses, is_durable, has_disk_faults };
+        if scenario.is_stranded() {
+            let cut = draw.isolation();
+            return Self { end_ms: cut.at_ms + STRANDED_GRACE_MS, steps: vec![cut], ends_gently: true };
+        }
         let is_long = matches!(focus, Focus::Deposed | Focus::Dwindling) && nodes > 1;
         let end_ms = dice.within(if is_long { 12_000..20_000 } else { 6_000..15_000 });
         let may_end_gently = nodes > 1 && (!has_disk_faults || dice.percent(50));

@@ -18,13 +18,15 @@ pub enum Suite {
     /// The clients of `transactions` on tiered topics.
     #[value(alias = "tieredtransactions")]
     TieredTransactions,
+    /// Topics with retention by time and by size, with an ACL that denies, and with unclean elections.
+    Policies,
     /// Two clusters, exact mirrors between them, and fail-overs.
     Mirrors,
 }
 
 impl Suite {
     /// The suites that take turns.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::Records,
         Self::Transactions,
         Self::Groups,
@@ -32,6 +34,7 @@ impl Suite {
         Self::Streams,
         Self::Tiered,
         Self::TieredTransactions,
+        Self::Policies,
     ];
 
     /// Returns the suite of a seed when none is asked for: they take turns.

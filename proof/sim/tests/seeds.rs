@@ -23,7 +23,7 @@ fn run(seed: u64) -> Outcome {
 }
 
 /// One seed of each suite.
-const REPEATED: [u64; 7] = [10, 11, 12, 13, 14, 15, 16];
+const REPEATED: [u64; 8] = [10, 11, 12, 13, 14, 15, 16, 17];
 
 #[test]
 fn a_seed_gives_the_same_trace_twice() {

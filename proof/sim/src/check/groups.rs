@@ -5,8 +5,8 @@
 //!   member got its assignment, which is committed. From then on a commit of an earlier generation is a
 //!   violation.
 //! - It answers OffsetFetch from memory: the answer waits for what was appended, not for proof that nobody
-//!   else leads. So an offset that was once committed may be told late, if the node did not know the
-//!   partition's newest leader epoch when it was asked.
+//!   else leads. A client must not ask it once that client has committed at its successor, and a member must
+//!   not begin below what was committed before its assignment.
 
 use std::collections::BTreeMap;
 
@@ -41,6 +41,8 @@ pub(super) struct Groups {
     owners: BTreeMap<String, (i32, Owners)>,
     /// By group, topic and partition: the commits.
     committed: BTreeMap<(String, String, i32), Commits>,
+    /// By client and group: when its last commit was acknowledged.
+    last_commits: BTreeMap<(String, String), u64>,
     /// Topics by id, which newer requests name them by.
     names: BTreeMap<Uuid, String>,
     commits: u64,
@@ -182,6 +184,7 @@ impl Groups {
         let codes: Vec<ErrorCode> = answers.map(|partition| partition.error_code).collect();
         if codes.iter().any(|code| !code.is_error()) {
             self.is_current(&request.group_id, &request, call.sent_at)?;
+            self.last_commits.insert((call.client.clone(), request.group_id.to_string()), self.moment);
         }
         let who = (&call.client, request.generation_id_or_member_epoch, &request.member_id);
         let now = self.moment;
@@ -212,9 +215,8 @@ impl Groups {
         }
     }
 
-    /// Offsets are told from memory, by whoever takes itself for the coordinator. So does Kafka's: an
-    /// OffsetFetch waits for what was appended, and does not ask whether somebody else leads by now. Then
-    /// what is told may be old, and was committed all the same.
+    /// A coordinator tells the offsets of now. A deposed one cannot, but its answer is no older than the
+    /// client's own last commit, since the client has moved on otherwise.
     fn offsets_fetched(
         &mut self,
         call: &Call,
@@ -226,7 +228,11 @@ impl Groups {
             return Err("the answer to an OffsetFetch is unreadable".to_owned());
         };
         for group in response.groups.iter().filter(|group| !group.error_code.is_error()) {
-            let is_deposed = nodes.is_deposed_coordinator(call, &group.group_id);
+            let own_commit = self.last_commits.get(&(call.client.clone(), group.group_id.to_string()));
+            let as_of = match nodes.is_deposed_coordinator(call, &group.group_id) {
+                true => own_commit.map_or(0, |at| at + 1).min(call.sent_at),
+                false => call.sent_at,
+            };
             for topic in &group.topics {
                 let fine = topic.partitions.iter().filter(|partition| !partition.error_code.is_error());
                 for partition in fine {
@@ -237,10 +243,8 @@ impl Groups {
                         call.client
                     ));
                     let key = (group.group_id.to_string(), name, partition.partition_index);
-                    let Some(commits) = self.committed.get_mut(&key) else { continue };
-                    if is_deposed && commits.was(offset) {
-                        commits.told_late(offset);
-                    } else if !commits.may_be(offset, call.sent_at) {
+                    let Some(commits) = self.committed.get(&key) else { continue };
+                    if !commits.may_be(offset, as_of) {
                         let (group, topic, index) = key;
                         let last = commits.last();
                         return Err(format!(
@@ -265,8 +269,8 @@ impl Groups {
         let key = (group.to_owned(), partition.topic.to_string(), partition.partition);
         let Some(commits) = self.committed.get(&key) else { return Ok(()) };
         match commits.lowest(assigned_after).filter(|lowest| offset < *lowest && *lowest >= deletable_below) {
-            Some(lowest) if !commits.was_told_late(offset) => Err(format!("{lowest} was committed")),
-            _ => Ok(()),
+            Some(lowest) => Err(format!("{lowest} was committed")),
+            None => Ok(()),
         }
     }
 }

@@ -2,8 +2,8 @@
 //! that do not go back: not on a connection, and not within an epoch of the leader that consumers name,
 //! whoever of them asks after another was told.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::Path;
 
@@ -13,6 +13,7 @@ use klamm_protocol::messages::{
 };
 use klamm_protocol::{ApiKey, Uuid, quorum_state};
 
+use super::nodes::is_unclean;
 use super::read;
 use super::replicas::read_file;
 use crate::network::Call;
@@ -34,6 +35,8 @@ pub(super) struct Leaders {
     epochs: BTreeMap<(u64, Uuid, i32), i32>,
     /// By topic, partition and leader's epoch: which high watermarks were told when, ascending.
     told: BTreeMap<(Uuid, i32, i32), Vec<Told>>,
+    /// Topics with unclean elections.
+    unclean: BTreeSet<Uuid>,
 }
 
 struct Told {
@@ -144,6 +147,9 @@ impl Leaders {
     fn fetched(&mut self, call: &Call, response: &[u8], now: u64) -> Result<(), String> {
         let Some(response) = read::<FetchResponse<'_>>(response, call) else { return Ok(()) };
         for topic in &response.responses {
+            if call.server_image.as_ref().is_some_and(|image| is_unclean(image, topic.topic_id)) {
+                self.unclean.insert(topic.topic_id);
+            }
             for partition in topic.partitions.iter().filter(|partition| !partition.error_code.is_error()) {
                 let key = (call.link, topic.topic_id, partition.partition_index);
                 // A new leader of the quorum does not know it before an entry of its own epoch is committed.
@@ -151,6 +157,10 @@ impl Leaders {
                     continue;
                 }
                 let known = self.high_watermarks.entry(key).or_default();
+                // An unclean election takes it back from one epoch to the next, but never within one.
+                if self.unclean.contains(&topic.topic_id) {
+                    *known = 0;
+                }
                 let before = self.epochs.get(&key).filter(|epoch| **epoch >= 0).map_or(*known, |epoch| {
                     let told = self.told.entry((key.1, key.2, *epoch)).or_default();
                     note_told(told, partition.high_watermark, call.sent_at, now).max(*known)

@@ -23,6 +23,7 @@
 //! hang.
 
 mod commits;
+mod compacted;
 mod groups;
 mod leaders;
 mod nodes;
@@ -30,6 +31,7 @@ mod owners;
 mod partition;
 mod pipeline;
 mod replicas;
+mod share_state;
 mod shares;
 mod transactions;
 
@@ -45,8 +47,10 @@ use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 
 use crate::network::{Call, Party};
 use crate::shape::{name, node_named};
+use crate::suite::Suite;
 use crate::trace::Trace;
-use crate::workload::INPUT;
+use crate::workload::{INPUT, partitions};
+pub(crate) use compacted::lost_by_compaction;
 use groups::Groups;
 use leaders::Leaders;
 use nodes::Nodes;
@@ -171,7 +175,10 @@ impl Checks {
 
     /// A record is about to be sent.
     pub(crate) fn sent(&self, partition: &TopicPartition, stamp: Stamp, promise: Promise) {
-        self.0.lock().partition(partition).sent(stamp, promise);
+        let mut state = self.0.lock();
+        let now = state.groups.tick();
+        state.shares.produced_at.entry(stamp).or_insert(now);
+        state.partition(partition).sent(stamp, promise);
     }
 
     /// A record was acknowledged; it was sent in the era given.
@@ -275,7 +282,7 @@ impl Checks {
     pub(crate) fn check_all_shared(&self) -> Result<(), String> {
         let state = self.0.lock();
         state.partitions.iter().try_for_each(|(at, known)| {
-            known.offsets().try_for_each(|offset| state.shares.check_done(at, offset))
+            known.records().try_for_each(|(offset, stamp)| state.shares.check_done(at, offset, stamp))
         })
     }
 
@@ -327,6 +334,27 @@ impl Checks {
             let said = state.groups.starts_at(group, partition, offset, deletable_below, assigned_after);
             state.judge(said, || format!("group {group} goes on at {partition} {offset}"));
         }
+    }
+
+    /// Returns numbers that all grow while the clients of a suite are served, each with what it counts.
+    pub(crate) fn progress(&self, suite: Suite) -> Vec<(String, u64)> {
+        let counts = self.counts();
+        let mut state = self.0.lock();
+        let mut progress = Vec::new();
+        for at in partitions() {
+            let known = match suite.is_transactional() {
+                true => state.pipeline.visible(&at.topic, at.partition).len(),
+                false => state.partition(&at).records().count(),
+            };
+            progress.push((format!("the records of {at}"), known as u64));
+        }
+        let own = match suite {
+            Suite::Records | Suite::Tiered | Suite::Groups => Some(("the commits of groups", counts.commits)),
+            Suite::Shares => Some(("the acknowledgements of the share group", counts.shared)),
+            _ => None,
+        };
+        progress.extend(own.map(|(what, count)| (what.to_owned(), count)));
+        progress
     }
 
     /// How much was checked.

@@ -5,6 +5,8 @@
 //! - The high watermark stands still while the ISR is smaller than `min.insync.replicas`.
 //! - Whoever the committed metadata has in the ISR or the ELR has everything that is committed, as soon as
 //!   its broker knows of it.
+//!
+//! The last two do not hold for the topic that asks for unclean elections and one replica in sync.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,9 +16,11 @@ use klamm_client::TopicPartition;
 use klamm_coordinator::partition_for;
 use klamm_metadata::partition::Partition;
 use klamm_metadata::{MetadataImage, TopicIdPartition};
+use klamm_protocol::Uuid;
 
 use crate::network::Call;
 use crate::shape::{MIN_ISR, node_id};
+use crate::workload::UNCLEAN_TOPIC;
 
 /// The topic of the group coordinators.
 const CONSUMER_OFFSETS: &str = "__consumer_offsets";
@@ -111,7 +115,10 @@ impl Nodes {
                 .or_default()
                 .entry(partition_epoch)
                 .or_insert(replica.high_watermark);
-            let known = seen.image.topics.partition(*id).filter(|it| it.partition_epoch == partition_epoch);
+            let known =
+                seen.image.topics.partition(*id).filter(|it| {
+                    it.partition_epoch == partition_epoch && !is_unclean(&seen.image, id.topic_id)
+                });
             if let Some(known) = known.filter(|it| it.isr.len() < MIN_ISR && *end < replica.high_watermark) {
                 return Err(format!(
                     "node {} commits records with too few in-sync replicas: {known:?}",
@@ -140,7 +147,9 @@ impl Nodes {
                 continue;
             };
             let committed = self.committed_in(*id, now.partition_epoch);
-            let is_claimed = now.partition_epoch == known.partition_epoch && seen.is_claimed_by(now);
+            let is_claimed = now.partition_epoch == known.partition_epoch
+                && !is_unclean(newest, id.topic_id)
+                && seen.is_claimed_by(now);
             if is_claimed && replica.log_end_offset < committed {
                 let (node, end) = (seen.node, replica.log_end_offset);
                 return Err(format!(
@@ -157,6 +166,11 @@ impl Nodes {
         let epochs = self.committed.get(&id).map(|epochs| epochs.range(..=partition_epoch));
         epochs.into_iter().flatten().map(|(_, end)| *end).max().unwrap_or(0)
     }
+}
+
+/// Whether a topic may lose committed records by its own settings.
+pub(super) fn is_unclean(image: &MetadataImage, topic: Uuid) -> bool {
+    image.topics.by_id(topic).is_some_and(|topic| &*topic.name == UNCLEAN_TOPIC)
 }
 
 impl Seen {

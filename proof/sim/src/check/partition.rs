@@ -208,8 +208,8 @@ impl Partition {
         self.deleted = self.deleted.max(low);
     }
 
-    pub(super) fn offsets(&self) -> impl Iterator<Item = i64> {
-        self.at.keys().copied()
+    pub(super) fn records(&self) -> impl Iterator<Item = (i64, Stamp)> {
+        self.at.iter().map(|(offset, stamp)| (*offset, *stamp))
     }
 
     pub(super) fn some_offset(&self, random: u64) -> Option<i64> {

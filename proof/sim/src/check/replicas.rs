@@ -16,7 +16,7 @@ use klamm_records::any_batches;
 const EPOCH_AT: std::ops::Range<usize> = 12..16;
 
 /// The batches of a replica by their first offsets.
-type Batches = BTreeMap<i64, Vec<u8>>;
+pub(super) type Batches = BTreeMap<i64, Vec<u8>>;
 
 /// Where a node keeps the log start offsets that are not the first offset of a segment.
 const LOG_STARTS: &str = "log-start-offset-checkpoint";
@@ -58,7 +58,7 @@ fn difference(one: &Batches, other: &Batches, are_in_sync: bool) -> Option<Strin
 }
 
 /// The last offset at which both have a batch of the same epoch.
-fn agreed_end(one: &Batches, other: &Batches) -> i64 {
+pub(super) fn agreed_end(one: &Batches, other: &Batches) -> i64 {
     let epoch = |batch: &Vec<u8>| batch.get(EPOCH_AT).map(<[u8]>::to_vec);
     let is_shared = |(offset, batch): &(&i64, &Vec<u8>)| other.get(offset).map(epoch) == Some(epoch(batch));
     one.iter().rev().find(is_shared).map_or(0, |(offset, _)| *offset + 1)
@@ -77,7 +77,7 @@ fn end(batches: &Batches) -> i64 {
 }
 
 /// The batches that begin at or behind the log's start.
-fn read(disk: &SimulatedDisk, dir: &Path) -> io::Result<Batches> {
+pub(super) fn read(disk: &SimulatedDisk, dir: &Path) -> io::Result<Batches> {
     let mut batches = read_segments(disk, dir)?;
     Ok(batches.split_off(&log_start(disk, dir)?))
 }

@@ -4,10 +4,13 @@
 //! - No delivery count exceeds the limit.
 //! - A record is not delivered again once the commit of its acceptance or rejection has succeeded.
 //!
-//! A ShareFetch whose answer was lost may have used up one delivery of any record. A leader that has
-//! lost its lead without knowing still delivers, as Kafka's does, because acquiring writes nothing.
+//! A ShareFetch whose answer was lost may have used up one delivery of a record, but only if its broker
+//! still served its connection when the record was produced and when it was last seen delivered. A leader
+//! that has lost its lead without knowing still delivers, as Kafka's does, because acquiring writes nothing.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use klamm_client::TopicPartition;
 use klamm_protocol::ApiKey;
@@ -15,7 +18,8 @@ use klamm_protocol::messages::ShareFetchResponse;
 
 use super::groups::Groups;
 use super::nodes::Nodes;
-use super::read;
+use super::share_state::ShareState;
+use super::{Stamp, read};
 use crate::network::Call;
 
 /// The model of the run's share group.
@@ -24,12 +28,24 @@ pub(crate) struct Shares {
     /// The group's `share.delivery.count.limit`.
     pub(crate) delivery_limit: i16,
     records: BTreeMap<(TopicPartition, i64), Record>,
-    unanswered_fetches: i64,
+    /// When each record was handed to its producer.
+    pub(super) produced_at: BTreeMap<Stamp, u64>,
+    /// By the moment at which they left.
+    unanswered_fetches: BTreeMap<u64, Fetch>,
+    state: ShareState,
+}
+
+struct Fetch {
+    is_server_done: Arc<AtomicBool>,
+    /// A moment from which on it acquires nothing.
+    over_at: Option<u64>,
 }
 
 #[derive(Clone, Copy, Default)]
 struct Record {
     delivery_count: i16,
+    /// When the fetch left that got the delivery with this count first.
+    fetched_at: u64,
     is_finished: bool,
     committed_at: Option<u64>,
 }
@@ -51,7 +67,15 @@ impl Shares {
 
     /// A request leaves.
     pub(super) fn sent(&mut self, call: &Call) {
-        self.unanswered_fetches += i64::from(call.key == ApiKey::ShareFetch);
+        if call.key != ApiKey::ShareFetch {
+            return;
+        }
+        for fetch in self.unanswered_fetches.values_mut() {
+            let is_over = fetch.is_server_done.load(Ordering::Relaxed);
+            fetch.over_at = fetch.over_at.or(is_over.then_some(call.sent_at));
+        }
+        let fetch = Fetch { is_server_done: call.is_server_done.clone(), over_at: None };
+        self.unanswered_fetches.insert(call.sent_at, fetch);
     }
 
     /// A request is answered.
@@ -62,10 +86,13 @@ impl Shares {
         nodes: &Nodes,
         groups: &Groups,
     ) -> Result<(), String> {
+        if call.key == ApiKey::Fetch && call.is_from_node && self.delivery_limit > 0 {
+            return self.state.fetched(call, body);
+        }
         if call.key != ApiKey::ShareFetch {
             return Ok(());
         }
-        self.unanswered_fetches -= 1;
+        self.unanswered_fetches.remove(&call.sent_at);
         let response =
             read::<ShareFetchResponse<'_>>(body, call).ok_or("a ShareFetch answer is unreadable")?;
         for topic in &response.responses {
@@ -73,6 +100,7 @@ impl Shares {
                 let partition = TopicPartition::new(groups.name("", topic.topic_id), data.partition_index);
                 let asked_at = if nodes.is_deposed_leader(call, &partition) { 0 } else { call.sent_at };
                 for range in &data.acquired_records {
+                    self.state.in_use.insert((topic.topic_id, data.partition_index));
                     (range.first_offset..=range.last_offset).try_for_each(|offset| {
                         self.delivered(&partition, offset, range.delivery_count, asked_at)
                     })?;
@@ -90,7 +118,9 @@ impl Shares {
         asked_at: u64,
     ) -> Result<(), String> {
         let record = self.records.entry((at.clone(), offset)).or_default();
-        record.delivery_count = record.delivery_count.max(count);
+        if count > record.delivery_count {
+            (record.delivery_count, record.fetched_at) = (count, asked_at);
+        }
         if count > self.delivery_limit {
             return Err(format!(
                 "{at} {offset} is delivered {count} times, the limit is {}",
@@ -104,10 +134,17 @@ impl Shares {
     }
 
     /// Checks that the group owes no further delivery of a record.
-    pub(super) fn check_done(&self, partition: &TopicPartition, offset: i64) -> Result<(), String> {
-        let Record { delivery_count, is_finished, .. } =
+    pub(super) fn check_done(
+        &self,
+        partition: &TopicPartition,
+        offset: i64,
+        stamp: Stamp,
+    ) -> Result<(), String> {
+        let Record { delivery_count, fetched_at, is_finished, .. } =
             self.records.get(&(partition.clone(), offset)).copied().unwrap_or_default();
-        if is_finished || i64::from(self.delivery_limit - delivery_count) <= self.unanswered_fetches {
+        let since = fetched_at.max(self.produced_at.get(&stamp).copied().unwrap_or(0));
+        let unseen = self.unanswered_fetches.values().filter(|it| it.over_at.is_none_or(|at| at > since));
+        if is_finished || i64::from(self.delivery_limit - delivery_count) <= unseen.count() as i64 {
             return Ok(());
         }
         Err(format!("{partition} {offset} is lost: nobody acknowledged it in {delivery_count} deliveries"))

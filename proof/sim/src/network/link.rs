@@ -5,6 +5,7 @@ use std::future::Future;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
@@ -27,6 +28,8 @@ pub(super) struct Link {
     pipes: [Pipe; 2],
     is_reset: bool,
     is_deaf: bool,
+    /// The accepting end is dropped, or has failed to answer: it does nothing more for this connection.
+    is_server_done: Arc<AtomicBool>,
 }
 
 /// What goes from one end, whose number it has, to the other.
@@ -54,7 +57,7 @@ impl Pipe {
 impl Link {
     pub(super) fn new(id: u64, names: [String; 2], parties: [Party; 2]) -> Self {
         let pipes = [Pipe::new(), Pipe::new()];
-        Self { id, names, parties, pipes, is_reset: false, is_deaf: false }
+        Self { id, names, parties, pipes, is_reset: false, is_deaf: false, is_server_done: Arc::default() }
     }
 
     pub(super) fn wake(&mut self) {
@@ -94,7 +97,7 @@ impl AsyncRead for End {
     ) -> Poll<io::Result<()>> {
         let this = &mut *self;
         let mut link = this.link.lock();
-        let Link { id, names, parties, pipes, is_reset, is_deaf } = &mut *link;
+        let Link { id, names, parties, pipes, is_reset, is_deaf, .. } = &mut *link;
         let pipe = &mut pipes[1 - this.side];
         if *is_reset {
             return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
@@ -129,7 +132,7 @@ impl AsyncRead for End {
 impl AsyncWrite for End {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let mut link = self.link.lock();
-        let Link { id, names, parties, pipes, is_reset, is_deaf } = &mut *link;
+        let Link { id, names, parties, pipes, is_reset, is_deaf, is_server_done } = &mut *link;
         if *is_reset || pipes[1 - self.side].is_closed {
             return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
         }
@@ -144,9 +147,10 @@ impl AsyncWrite for End {
         if *is_deaf || state.weather.is_deaf || self.process.as_ref().is_some_and(|process| process.is_dead())
         {
             *is_deaf = true;
+            is_server_done.fetch_or(self.side == 1, Ordering::Relaxed);
             return Poll::Ready(Ok(count));
         }
-        let sent = state.tap.pass(*id, names, self.side, &bytes[..count]);
+        let sent = state.tap.pass(*id, names, is_server_done, self.side, &bytes[..count]);
         let mut rest = &sent[..];
         while !rest.is_empty() {
             let length = if state.dice.percent(80) {
@@ -179,6 +183,7 @@ impl Drop for End {
     fn drop(&mut self) {
         let mut link = self.link.lock();
         link.pipes[self.side].is_closed = true;
+        link.is_server_done.fetch_or(self.side == 1, Ordering::Relaxed);
         link.wake();
     }
 }

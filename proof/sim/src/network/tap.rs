@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use klamm_metadata::MetadataImage;
 use klamm_protocol::messages::ProduceRequest;
@@ -32,6 +33,8 @@ pub(crate) struct Call {
     pub(crate) sent_at: u64,
     /// The server's metadata at that moment; `None` while it starts.
     pub(crate) server_image: Option<Arc<MetadataImage>>,
+    /// Set once the server does nothing more for this connection.
+    pub(crate) is_server_done: Arc<AtomicBool>,
 }
 
 /// The tap.
@@ -55,13 +58,20 @@ impl Tap {
     }
 
     /// Bytes of one side of a connection between those named; returns what passes on: whole frames only.
-    pub(super) fn pass(&mut self, link: u64, names: &[String; 2], side: usize, bytes: &[u8]) -> Vec<u8> {
+    pub(super) fn pass(
+        &mut self,
+        link: u64,
+        names: &[String; 2],
+        is_server_done: &Arc<AtomicBool>,
+        side: usize,
+        bytes: &[u8],
+    ) -> Vec<u8> {
         let conversation = self.links.entry(link).or_default();
         conversation.partial[side].extend_from_slice(bytes);
         let mut passed = Vec::new();
         while let Some(whole) = next_frame(&mut conversation.partial[side]) {
             let whole = if side == 0 {
-                conversation.request((link, names), whole, &self.checks, &self.plants)
+                conversation.request((link, names, is_server_done), whole, &self.checks, &self.plants)
             } else {
                 conversation.response(whole, &self.checks, &self.plants)
             };
@@ -75,7 +85,7 @@ impl Tap {
 impl Conversation {
     fn request(
         &mut self,
-        (link, [client, server]): (u64, &[String; 2]),
+        (link, [client, server], is_server_done): (u64, &[String; 2], &Arc<AtomicBool>),
         whole: Vec<u8>,
         checks: &Checks,
         plants: &Plants,
@@ -91,8 +101,18 @@ impl Conversation {
         let (sent_at, server_image) = (checks.moment(), checks.image_of(server));
         if key != ApiKey::Produce || expects_answer(&body, version) {
             let (client, server) = (client.clone(), server.clone());
-            let call =
-                Call { link, client, server, is_from_node, key, version, request, sent_at, server_image };
+            let call = Call {
+                link,
+                client,
+                server,
+                is_from_node,
+                key,
+                version,
+                request,
+                sent_at,
+                server_image,
+                is_server_done: is_server_done.clone(),
+            };
             checks.asked(&call);
             self.unanswered.push_back(call);
         }

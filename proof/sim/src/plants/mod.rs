@@ -4,6 +4,7 @@
 //! as if it had the bug. A sync that does nothing, a batch that loses its producer on the way, a setting that
 //! the checks expect and the broker does not have.
 
+mod clients;
 mod disk;
 mod groups;
 mod mirrors;
@@ -54,6 +55,8 @@ pub(crate) struct Plants {
     following: Arc<Mutex<Following>>,
     /// By producer id: the epoch that was given out last.
     producer_epochs: Arc<Mutex<BTreeMap<i64, i16>>>,
+    /// By request: the first answer that named a broker for everything.
+    first_answers: Arc<Mutex<BTreeMap<Vec<u8>, Vec<u8>>>>,
 }
 
 impl Plants {
@@ -66,6 +69,7 @@ impl Plants {
             assignments: Arc::default(),
             following: Arc::default(),
             producer_epochs: Arc::default(),
+            first_answers: Arc::default(),
         }
     }
 
@@ -74,6 +78,7 @@ impl Plants {
         let settings: &[&str] = match self.plant {
             Some(Plant::UncleanElection) => &["unclean.leader.election.enable=true"],
             Some(Plant::MinIsrIgnored) => &["min.insync.replicas=1"],
+            Some(Plant::AclIgnored) => &["super.users=User:ANONYMOUS"],
             _ => &[],
         };
         settings.iter().map(|setting| (*setting).to_owned()).collect()

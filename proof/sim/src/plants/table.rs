@@ -146,6 +146,22 @@ plants! {
         "a fenced Streams instance commits its transaction";
     AbortedCounted, "aborted-counted", Streams, One, Mixed,
         "a Streams application processes aborted records";
+    OldOffsetsResumed, "old-offsets-resumed", Streams, One, Mixed,
+        "a task resumes at the offset that a deposed coordinator remembers";
+    RestoreEndsEarly, "restore-ends-early", Streams, One, Mixed,
+        "a store counts as restored before the end of its changelog";
+    DeposedCoordinatorKept, "deposed-coordinator-kept", Streams, Three, Stranded,
+        "clients stay with a coordinator that is cut off";
+    OldMetadataKept, "old-metadata-kept", Records, Three, Stranded,
+        "clients ask only the bootstrap server that is cut off";
+    RefusalUnreported, "refusal-unreported", Transactions, Three, Failover,
+        "a refused record is dropped without a sign";
+    RetentionTooEager, "retention-too-eager", Policies, One, Mixed,
+        "retention deletes records that it has to keep";
+    AclIgnored, "acl-ignored", Policies, One, Mixed,
+        "a read is served against an ACL";
+    TruncationUnnoticed, "truncation-unnoticed", Policies, Separate, Dwindling,
+        "a consumer does not go back to where an unclean election has cut the log";
     FinishedBeforeUpload, "finished-before-upload", Tiered, One, Mixed,
         "a segment counts as copied before all its objects are stored";
     LiveSegmentRemoved, "live-segment-removed", Tiered, One, Mixed,

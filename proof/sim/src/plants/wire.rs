@@ -23,8 +23,9 @@ impl Plants {
         self.on_transaction_request(key, version, body);
         self.on_group_request(key, version, body);
         self.on_mirror_request(key, version, body);
-        if is_from_node {
-            self.on_request_of_node(key, version, body);
+        match is_from_node {
+            true => self.on_request_of_node(key, version, body),
+            false => self.on_request_of_client(key, version, body),
         }
         if key == ApiKey::Produce && self.is(Plant::DuplicateAccepted) {
             change::<ProduceRequest<'_>>(body, version, |request| {
@@ -143,6 +144,9 @@ impl Plants {
         self.on_transaction_response(call, body);
         self.on_group_response(call, body);
         self.on_mirror_response(call, body);
+        if !call.is_from_node {
+            self.on_response_to_client(call, body);
+        }
         if call.key == ApiKey::SyncGroup && self.is(Plant::TwoOwners) {
             self.give_first_assignment(call, body);
         }

@@ -30,6 +30,22 @@ impl Admin {
         all_done(self.admin.alter_configs(&[(ConfigResource::group(group), changes)], false).await)
     }
 
+    /// Creates a topic of one partition.
+    pub(super) async fn create(
+        &self,
+        name: &str,
+        replicas: usize,
+        settings: &[(&str, &str)],
+    ) -> Result<(), String> {
+        let topic = NewTopic {
+            partitions: Some(1),
+            replication_factor: Some(replicas as i16),
+            configs: settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect(),
+            ..NewTopic::new(name)
+        };
+        all_done(self.admin.create_topics(&[topic], false).await)
+    }
+
     /// The client.
     pub(super) fn client(&self) -> &klamm_client::Admin {
         &self.admin
@@ -47,6 +63,7 @@ pub(crate) async fn create_topics(workload: &Workload, admin: &Admin) -> Result<
         ("internal.segment.bytes".to_owned(), segment_bytes),
         ("index.interval.bytes".to_owned(), index_bytes),
         ("retention.ms".to_owned(), "-1".to_owned()),
+        ("segment.ms".to_owned(), i32::MAX.to_string()),
         ("file.delete.delay.ms".to_owned(), "1000".to_owned()),
     ]);
     let topic = |name: &&str| NewTopic {

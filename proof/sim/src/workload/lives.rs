@@ -9,6 +9,7 @@ impl Workload {
     /// Runs a client until it ends, or kills it at a random time. Nothing of it reaches a broker afterwards.
     pub(super) async fn live(&self, name: &str, client: impl Future<Output = Result<(), Box<dyn Error>>>) {
         let life = Duration::from_millis(self.dice.within(500..20_000));
+        let life = if self.is_stranded { Duration::MAX } else { life };
         let stopped = async {
             while !self.is_stopping() {
                 tokio::time::sleep(Duration::from_millis(500)).await;
@@ -33,7 +34,7 @@ impl Workload {
     /// In so many of a hundred cases, the client stands still and is cut off, mostly for longer than its
     /// session. Its requests arrive afterwards, and its background tasks may wake before it does.
     pub(super) async fn maybe_stall(&self, name: &str, percent: u64) {
-        if self.is_stopping() || !self.dice.percent(percent) {
+        if self.is_stopping() || self.is_stranded || !self.dice.percent(percent) {
             return;
         }
         let for_ms = self.dice.within(1500..4500);

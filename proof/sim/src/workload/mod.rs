@@ -3,6 +3,8 @@
 mod admin;
 mod committed;
 mod copiers;
+mod denied;
+mod ledger;
 mod lives;
 mod members;
 mod operator;
@@ -10,9 +12,12 @@ mod phases;
 mod producers;
 mod readers;
 mod remade;
+mod retained;
 mod sharers;
 mod streams;
 mod tier;
+mod unclean;
+mod upkeep;
 mod writers;
 
 use std::collections::BTreeSet;
@@ -33,6 +38,9 @@ use crate::suite::Suite;
 use crate::trace::Trace;
 
 use phases::eventually;
+use retained::Retention;
+pub(crate) use streams::CHANGELOG;
+pub(crate) use unclean::UNCLEAN_TOPIC;
 
 /// The topics that live as long as the run. Nobody deletes them, so everything in them can be checked.
 pub(crate) const TOPICS: [&str; 2] = ["topic-a", "topic-b"];
@@ -67,6 +75,8 @@ pub(crate) struct Workload {
     pub(crate) trace: Trace,
     /// The remote store, if the topics are tiered.
     pub(crate) store: Option<Store>,
+    /// Whether only one node is cut off, and clients must outlast that without being replaced.
+    pub(crate) is_stranded: bool,
     stopping: Arc<AtomicBool>,
     next_client: Arc<AtomicU64>,
 }
@@ -85,6 +95,9 @@ enum Kind {
     CommittedReader,
     Sharer,
     Instance,
+    Retained(Retention),
+    Denied,
+    Unclean,
 }
 
 /// Returns the clients of a suite.
@@ -118,6 +131,15 @@ fn clients(suite: Suite) -> &'static [Kind] {
             Member(MIGRATING_GROUP),
             Operator,
         ],
+        Suite::Policies => &[
+            Producer(0),
+            Reader,
+            Retained(Retention::ByTime),
+            Retained(Retention::BySize),
+            Denied,
+            Unclean,
+            Operator,
+        ],
         // It has clients of its own.
         Suite::Mirrors => &[],
         Suite::Shares => &[Producer(0), Sharer, Sharer, Sharer, Operator],
@@ -144,7 +166,20 @@ impl Workload {
         let dice = Dice::new(seed, "workload");
         let shape = layout.shape;
         let (stopping, next_client) = (Arc::default(), Arc::default());
-        Self { dice, seed, suite, layout, shape, net, checks, trace, store, stopping, next_client }
+        Self {
+            dice,
+            seed,
+            suite,
+            layout,
+            shape,
+            net,
+            checks,
+            trace,
+            store,
+            is_stranded: false,
+            stopping,
+            next_client,
+        }
     }
 
     /// Starts the clients but those left out. They end some time after [`Workload::stop`].
@@ -173,6 +208,9 @@ impl Workload {
             Kind::CommittedReader => spawn_local(committed::run(self)),
             Kind::Sharer => spawn_local(sharers::run(self)),
             Kind::Instance => spawn_local(streams::run(self)),
+            Kind::Retained(retention) => spawn_local(retained::run(self, retention)),
+            Kind::Denied => spawn_local(denied::run(self)),
+            Kind::Unclean => spawn_local(unclean::run(self)),
         }
     }
 

@@ -18,6 +18,8 @@ pub(super) async fn run(workload: Workload) {
     while !workload.is_stopping() {
         workload.pause(4000).await;
         match workload.dice.below(5) {
+            // With fewer replicas or voters the cut-off node would be no minority.
+            _ if workload.is_stranded => elect(&workload, admin.client()).await,
             // A move may leave a single copy, where nobody promises anything about a power loss that takes
             // what is not flushed.
             0 | 1 if workload.layout.is_durable => reassign(&workload, admin.client()).await,
@@ -46,7 +48,7 @@ async fn cancel(workload: &Workload, admin: &Client) {
     workload.trace.note(format_args!("{partition} is not to move any more: {}", cancelled.is_ok()));
 }
 
-/// Unclean elections are not asked for: they may lose what was promised.
+/// Unclean elections are not asked for: only one topic allows for what they lose.
 async fn elect(workload: &Workload, admin: &Client) {
     let elected = admin.elect_leaders(ElectionType::Preferred, None).await;
     workload.trace.note(format_args!("preferred leaders are elected: {}", elected.is_ok()));

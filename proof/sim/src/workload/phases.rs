@@ -5,12 +5,17 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::admin::{self, Admin};
-use super::{Workload, committed, copiers, members, readers, sharers, streams, tier, writers};
+use super::{
+    Workload, committed, copiers, denied, members, readers, retained, sharers, streams, tier, unclean,
+    writers,
+};
 use crate::suite::Suite;
 
 /// How long a cluster may take to become well, and how often that is checked.
 const RECOVERY: Duration = Duration::from_secs(60);
 const RECOVERY_PAUSE: Duration = Duration::from_millis(500);
+/// How long clients may take to leave a node that is cut off: several time-outs of requests and sessions.
+const STRANDED_PATIENCE: Duration = Duration::from_secs(30);
 
 impl Workload {
     /// Creates the topics, and changes the settings that the suite needs.
@@ -22,16 +27,37 @@ impl Workload {
             Suite::Transactions | Suite::TieredTransactions => writers::prepare(self, &admin).await?,
             Suite::Shares => sharers::prepare(self, &admin).await?,
             Suite::Streams => streams::prepare(self, &admin).await?,
+            Suite::Policies => {
+                retained::prepare(self, &admin).await?;
+                denied::prepare(self, &admin).await?;
+                unclean::prepare(self, &admin).await?;
+            }
         }
         // Brokers learn of a change after it is answered.
         sleep(Duration::from_secs(1)).await;
         Ok(())
     }
 
+    /// Waits until the running clients have done more of everything, while a node stays cut off.
+    pub(crate) async fn demand_progress(&self) -> Result<(), String> {
+        self.trace.note("the clients must make progress");
+        let (before, deadline) = (self.checks.progress(self.suite), Instant::now() + STRANDED_PATIENCE);
+        loop {
+            let now = self.checks.progress(self.suite);
+            match before.iter().zip(&now).find(|(before, now)| now.1 <= before.1) {
+                Some(((what, count), _)) if Instant::now() >= deadline => {
+                    return Err(format!("{what} stay at {count} while a minority is cut off"));
+                }
+                Some(_) if !self.trace.is_violated() => sleep(RECOVERY_PAUSE).await,
+                _ => return Ok(()),
+            }
+        }
+    }
+
     /// Lets new clients finish the work of those that have ended.
     pub(crate) async fn catch_up(&self) -> Result<(), String> {
         match self.suite {
-            Suite::Records | Suite::Tiered | Suite::Shares | Suite::Mirrors => Ok(()),
+            Suite::Records | Suite::Tiered | Suite::Shares | Suite::Policies | Suite::Mirrors => Ok(()),
             Suite::Groups => members::converge(self).await,
             Suite::Transactions | Suite::TieredTransactions | Suite::Streams => tokio::select! {
                 biased;

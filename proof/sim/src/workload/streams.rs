@@ -20,6 +20,10 @@ use crate::check::{EMPTY_TALLY, Stamp, key_of, tally};
 use crate::clock::START_MS;
 
 const APPLICATION: &str = "tallies";
+/// The changelog of the application's store.
+pub(crate) const CHANGELOG: &str = "tallies-tallies-changelog";
+/// A byte of the first data block of a saved run.
+const DAMAGED_BYTE: usize = 40;
 
 /// Gives the group standby tasks, if the seed says so.
 pub(super) async fn prepare(workload: &Workload, admin: &Admin) -> Result<(), String> {
@@ -36,7 +40,26 @@ pub(super) async fn run(workload: Workload) {
         workload.pause(1500).await;
         let name = workload.name("instance");
         workload.live(&name, process(&workload, &name, folder.as_ref().map(TempDir::path))).await;
+        if let Some(folder) = folder.as_ref().filter(|_| workload.dice.percent(30)) {
+            workload.trace.note(format_args!("the stores of {name} are damaged"));
+            damage(folder.path()).expect("the temporary folder is writable");
+        }
     }
+}
+
+/// Changes a byte of each saved run below the folder, which only a read of the store finds.
+fn damage(folder: &Path) -> std::io::Result<()> {
+    for entry in std::fs::read_dir(folder)? {
+        let path = entry?.path();
+        if path.is_dir() {
+            damage(&path)?;
+        } else if folder.ends_with("tables") {
+            let mut bytes = std::fs::read(&path)?;
+            bytes.get_mut(DAMAGED_BYTE).into_iter().for_each(|byte| *byte = byte.wrapping_add(1));
+            std::fs::write(&path, bytes)?;
+        }
+    }
+    Ok(())
 }
 
 /// Runs an instance until the dice close it. No failure of the cluster may end it.
@@ -49,7 +72,7 @@ pub(super) async fn process(
     let (streams, thread) =
         Streams::on_this_thread(topology()?, config(workload, name, folder)?, Arc::new(instance))?;
     let mut thread = pin!(thread);
-    while workload.is_stopping() || !workload.dice.percent(3) {
+    while workload.is_stopping() || workload.is_stranded || !workload.dice.percent(3) {
         if timeout(Duration::from_millis(workload.dice.below(600)), &mut thread).await.is_ok() {
             let reason = streams.close().await;
             workload.trace.violation(format_args!("{name} gives up: {reason:?}"));
@@ -90,6 +113,7 @@ fn config(workload: &Workload, name: &str, folder: Option<&Path>) -> Result<Stre
         ("transaction.timeout.ms", *workload.dice.pick(&["2000", "6000"])),
         ("max.poll.interval.ms", "8000"),
         ("max.block.ms", "5000"),
+        ("topic.internal.segment.bytes", if workload.is_compacting() { "1500" } else { "1000000" }),
     ];
     settings.into_iter().try_for_each(|(name, value)| config.set(name, value))?;
     Ok(config)

@@ -1,0 +1,47 @@
+//! The brokers' periodic work, made frequent enough to meet a run's misfortunes: compaction, pruning, the
+//! expiry of ids, and unclean elections.
+
+use super::Workload;
+use crate::shape::Shape;
+use crate::suite::Suite;
+
+impl Workload {
+    /// Whether the coordinators' topics and the changelog are compacted during the run.
+    pub(crate) fn is_compacting(&self) -> bool {
+        self.suite != Suite::Mirrors && self.dice_of_run("compaction").percent(50)
+    }
+
+    /// Returns the settings of a node, `name=value`.
+    pub(crate) fn upkeep_settings(&self) -> Vec<String> {
+        let mut settings = vec!["share.coordinator.cold.partition.snapshot.interval.ms=1500"];
+        if self.is_compacting() {
+            settings.extend([
+                "log.roll.ms=700",
+                "log.cleaner.backoff.ms=600",
+                "log.cleaner.min.cleanable.ratio=0.01",
+                "log.cleaner.dedupe.buffer.size=2000000",
+                "log.segment.delete.delay.ms=1000",
+            ]);
+            // A replica that is away for longer than this misses tombstones and markers, as in Kafka.
+            settings.extend((self.shape == Shape::One).then_some("log.cleaner.delete.retention.ms=1500"));
+        }
+        // Elsewhere a producer that was forgotten has its retries appended twice, as in Kafka.
+        let has_new_transactions = self.suite.is_transactional() && !self.has_old_transactions();
+        if has_new_transactions && self.dice_of_run("expiry").percent(40) {
+            settings.extend([
+                "producer.id.expiration.ms=1000",
+                "producer.id.expiration.check.interval.ms=400",
+                "transactional.id.expiration.ms=1500",
+                "transaction.remove.expired.transaction.cleanup.interval.ms=400",
+            ]);
+        }
+        if self.suite == Suite::Policies {
+            settings.extend([
+                "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+                "allow.everyone.if.no.acl.found=true",
+                "unclean.leader.election.interval.ms=500",
+            ]);
+        }
+        settings.into_iter().map(str::to_owned).collect()
+    }
+}
