@@ -1,10 +1,13 @@
 //! Errors of connectors, converters and transforms.
 //!
 //! An error has the name of the Java exception that Kafka Connect would throw, because dead-letter headers,
-//! statuses and tools that read them contain it. What decides is only whether an error
-//! [`is_retriable`](Error::is_retriable).
+//! statuses and tools that read them contain it. What follows an error is decided by its kind:
+//! [retriable](Error::retriable), [data](Error::data), [halt](Error::halt) or any other.
 
 use std::fmt;
+use std::time::Duration;
+
+use crate::limits::WAIT_MAX;
 
 /// Why something failed. Made of a message with [`Error::new`], or of another error with `?` and
 /// [`Context::context`].
@@ -13,6 +16,15 @@ pub struct Error {
     class: &'static str,
     message: Option<String>,
     cause: Option<Box<Error>>,
+    restart: Restart,
+}
+
+/// When the failed work may be tried again.
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Restart {
+    AnyTime,
+    AfterMs(u32),
+    ByOperator,
 }
 
 const CONNECT: &str = "org.apache.kafka.connect.errors.ConnectException";
@@ -37,6 +49,12 @@ impl Error {
         Self::of_class(DATA, message)
     }
 
+    /// Going on would lose, change or expose data. The worker does not restart the task by itself, so the
+    /// message has to say how to go on.
+    pub fn halt(message: impl Into<String>) -> Self {
+        Self { restart: Restart::ByOperator, ..Self::new(message) }
+    }
+
     /// A setting is missing or wrong.
     pub fn config(message: impl Into<String>) -> Self {
         Self::of_class(CONFIG, message)
@@ -49,7 +67,7 @@ impl Error {
 
     /// An error with the name of a Java exception, package included.
     pub fn of_class(class: &'static str, message: impl Into<String>) -> Self {
-        Self { class, message: Some(message.into()), cause: None }
+        Self { class, message: Some(message.into()), cause: None, restart: Restart::AnyTime }
     }
 
     /// The same with what led to it.
@@ -57,6 +75,32 @@ impl Error {
     pub fn caused_by(mut self, cause: impl Into<Self>) -> Self {
         self.cause = Some(Box::new(cause.into()));
         self
+    }
+
+    /// The same with the time that the other system has asked to wait, of which at most an hour counts.
+    /// Neither a [`Writer`](crate::Writer)'s retry nor the restart of a task comes earlier.
+    #[must_use]
+    pub fn retry_after(self, wait: Duration) -> Self {
+        match self.restart {
+            Restart::ByOperator => self,
+            _ => Self { restart: Restart::AfterMs(wait.min(WAIT_MAX).as_millis() as u32), ..self },
+        }
+    }
+
+    /// Returns the longest [`retry_after`](Self::retry_after) of this error and its causes.
+    pub fn wait(&self) -> Duration {
+        let ms = self.chain().map(|error| if let Restart::AfterMs(ms) = error.restart { ms } else { 0 });
+        Duration::from_millis(ms.max().unwrap_or(0).into())
+    }
+
+    /// Whether this error or one of its causes is a [`halt`](Self::halt).
+    pub fn is_halt(&self) -> bool {
+        self.chain().any(|error| error.restart == Restart::ByOperator)
+    }
+
+    /// Returns this error, and then what led to it.
+    pub fn chain(&self) -> impl Iterator<Item = &Self> {
+        std::iter::successors(Some(self), |error| error.cause())
     }
 
     /// Whether the same may work when it is tried again.
@@ -100,7 +144,7 @@ impl Error {
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut text = self.message().to_owned();
-        for cause in std::iter::successors(self.cause(), |error| error.cause()) {
+        for cause in self.chain().skip(1) {
             if !text.ends_with(cause.message()) {
                 text = format!("{}: {}", text.trim_end_matches(['.', ':', ' ']), cause.message());
             }

@@ -87,6 +87,7 @@ mod samples;
 mod sink;
 mod source;
 mod transforms;
+mod warnings;
 
 pub use klamm_client::TopicPartition;
 
@@ -106,3 +107,4 @@ pub use self::source::{
     Copied, OffsetReader, Outbox, Reader, ReaderConnector, ReaderTask, RecordMetadata, SourceBatch,
     SourceConnector, SourceConnectorContext, SourceTask, SourceTaskContext, TransactionContext,
 };
+pub use self::warnings::Warnings;

@@ -10,3 +10,9 @@ pub(crate) const WRITE_BYTES: usize = 4 << 20;
 pub(crate) const BACKOFF_MAX: Duration = Duration::from_secs(30);
 /// Length of a connector's name, which the group protocol writes with 16 bits.
 pub(crate) const NAME_BYTES_MAX: usize = 10_000;
+/// The longest wait that another system can ask for.
+pub(crate) const WAIT_MAX: Duration = Duration::from_secs(3600);
+/// Warnings in the status of one connector or task.
+pub(crate) const WARNINGS_MAX: usize = 50;
+/// The length of one of them. All have to fit into one record of the status topic.
+pub(crate) const WARNING_BYTES_MAX: usize = 1000;

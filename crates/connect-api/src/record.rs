@@ -8,6 +8,9 @@ use klamm_client::ProducerRecord;
 use crate::data::{Map, SchemaAndValue};
 use crate::{SourceBatch, TopicPartition};
 
+/// No topic can have this name.
+const NO_TOPIC: &str = "\0";
+
 /// A record with decoded key, value and headers: what transforms change.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Record {
@@ -61,6 +64,17 @@ impl SourceRecord {
     pub fn new(topic: impl Into<Arc<str>>, value: impl Into<SchemaAndValue>) -> Self {
         let record = Record { topic: topic.into(), value: value.into(), ..Record::default() };
         Self { record, ..Self::default() }
+    }
+
+    /// Returns a record that goes to no topic. Its offset is stored once the records before it are in their
+    /// topics, so a source can note progress that brought no data.
+    pub fn offset_only(partition: Map, offset: Map) -> Self {
+        Self::new(NO_TOPIC, SchemaAndValue::null()).at(partition, offset)
+    }
+
+    /// Whether the record was made by [`SourceRecord::offset_only`].
+    pub fn is_offset_only(&self) -> bool {
+        &*self.topic == NO_TOPIC
     }
 
     /// The same with a key.

@@ -32,7 +32,7 @@ impl NewConnector {
         let read = if is_json {
             from_json(&text.context(failed())?)
         } else {
-            from_properties(&bytes).map(|it| (it, None))
+            from_properties(&marked_if_utf_8(&bytes)).map(|it| (it, None))
         };
         let (mut settings, initial_state) = read.context(failed())?;
         if !settings.contains_key("connector.class") {
@@ -54,6 +54,16 @@ pub fn read_properties(path: &Path) -> Result<Settings, Error> {
         .map_err(Error::from)
         .and_then(|bytes| from_properties(&bytes))
         .context(format!("Cannot read {}", path.display()))
+}
+
+/// Java reads properties as ISO 8859-1, but editors save UTF-8, and a misread name in a filter matches nothing.
+/// The parser takes other characters from UTF-16 with a mark.
+fn marked_if_utf_8(bytes: &[u8]) -> Vec<u8> {
+    let Ok(text) = str::from_utf8(bytes) else { return bytes.to_vec() };
+    format!("\u{feff}{}", text.trim_start_matches('\u{feff}'))
+        .encode_utf16()
+        .flat_map(u16::to_le_bytes)
+        .collect()
 }
 
 fn from_properties(bytes: &[u8]) -> Result<Settings, Error> {
@@ -87,6 +97,19 @@ fn from_json(text: &str) -> Result<(Settings, Option<TargetState>), Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn properties_are_utf_8_if_they_can_be() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for bytes in [
+            "connector.class=gehälter".as_bytes(),
+            b"connector.class=geh\xe4lter",
+            br"connector.class=geh\u00e4lter",
+        ] {
+            fs::write(file.path(), bytes).unwrap();
+            assert_eq!(NewConnector::read(file.path()).unwrap().settings["connector.class"], "gehälter");
+        }
+    }
 
     #[test]
     fn every_form_and_encoding_gives_the_same_connector() {

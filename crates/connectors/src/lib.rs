@@ -22,6 +22,7 @@ mod limits;
 mod names;
 #[cfg(feature = "objects")]
 mod objects;
+mod originals;
 #[cfg(feature = "postgres")]
 mod postgres;
 #[cfg(feature = "redis")]
@@ -36,22 +37,24 @@ use klamm_connect_api::{Error, Plugin, Plugins};
 /// Returns Kafka's built-in plug-ins and the connectors of this crate, except those of [`exec_plugins`].
 pub fn plugins() -> Plugins {
     Plugins::built_in().with_all([
-        Plugin::reader::<files::FileSource>("file-source"),
-        Plugin::writer::<files::FileSink>("file-sink"),
-        Plugin::reader::<http::Webhook>("webhook-source"),
-        Plugin::reader::<http::Poller>("http-source"),
-        Plugin::writer::<http::HttpSink>("http-sink"),
-        Plugin::writer::<http::SearchSink>("opensearch-sink").alias("elasticsearch-sink"),
+        Plugin::reader::<files::FileSource>("file-source").strict(originals::NONE),
+        Plugin::writer::<files::FileSink>("file-sink").strict(originals::NONE),
+        Plugin::reader::<http::Webhook>("webhook-source").strict(originals::NONE),
+        Plugin::reader::<http::Poller>("http-source").strict(originals::HTTP),
+        Plugin::writer::<http::HttpSink>("http-sink").strict(originals::HTTP),
+        Plugin::writer::<http::SearchSink>("opensearch-sink")
+            .strict(originals::SEARCH_SINK)
+            .alias("elasticsearch-sink"),
         #[cfg(feature = "postgres")]
-        Plugin::reader::<postgres::Capture>("postgres-source"),
+        Plugin::reader::<postgres::Capture>("postgres-source").strict(originals::POSTGRES_SOURCE),
         #[cfg(any(feature = "postgres", feature = "mysql", feature = "sqlite"))]
-        Plugin::reader::<sql::SqlSource>("sql-source"),
+        Plugin::reader::<sql::SqlSource>("sql-source").strict(originals::SQL_SOURCE),
         #[cfg(any(feature = "postgres", feature = "mysql", feature = "sqlite"))]
-        Plugin::writer::<sql::SqlSink>("sql-sink"),
+        Plugin::writer::<sql::SqlSink>("sql-sink").strict(originals::SQL_SINK),
         #[cfg(feature = "objects")]
-        Plugin::sink::<objects::ObjectSink>("object-sink").alias("s3-sink"),
+        Plugin::sink::<objects::ObjectSink>("object-sink").strict(originals::OBJECT_SINK).alias("s3-sink"),
         #[cfg(feature = "redis")]
-        Plugin::writer::<redis::RedisSink>("redis-sink"),
+        Plugin::writer::<redis::RedisSink>("redis-sink").strict(originals::NONE),
     ])
 }
 
@@ -60,7 +63,10 @@ pub fn plugins() -> Plugins {
 /// With them, every client of the REST API can run programs as the worker's user. Add them only if the
 /// operator asks.
 pub fn exec_plugins() -> Vec<Plugin> {
-    vec![Plugin::reader::<exec::ExecSource>("exec-source"), Plugin::writer::<exec::ExecSink>("exec-sink")]
+    vec![
+        Plugin::reader::<exec::ExecSource>("exec-source").strict(originals::NONE),
+        Plugin::writer::<exec::ExecSink>("exec-sink").strict(originals::NONE),
+    ]
 }
 
 /// Runs work that waits for a disk or computes for long, away from the threads that all tasks share.

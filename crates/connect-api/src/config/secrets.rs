@@ -7,6 +7,8 @@ use super::Settings;
 /// What is shown in the place of a secret.
 pub const HIDDEN: &str = "[hidden]";
 
+const SHORT_BYTES_MAX: usize = 5;
+
 /// Parts of the names of secret settings.
 const SECRET_WORDS: &[&str] = &[
     "pass",
@@ -18,6 +20,8 @@ const SECRET_WORDS: &[&str] = &[
     "auth",
     "private",
     "headers",
+    "http.header.",
+    "cookie",
     "apikey",
     "keyfile",
 ];
@@ -59,14 +63,38 @@ impl Secrets {
 
     /// Returns a message or a trace without the secrets that it quotes.
     pub fn redact(&self, text: &str) -> String {
-        let secrets = self.values.iter().filter(|secret| !HIDDEN.contains(secret.as_str()));
-        secrets.fold(text.to_owned(), |text, secret| text.replace(secret, HIDDEN))
+        self.values.iter().fold(text.to_owned(), |text, secret| without(&text, secret))
     }
+}
+
+/// A short secret is replaced only where it is no part of a word, or a password `e` would garble every message.
+fn without(text: &str, secret: &str) -> String {
+    let (mut out, mut done) = (String::new(), 0);
+    for (start, _) in text.match_indices(secret) {
+        let end = start + secret.len();
+        let is_in_word =
+            text[..start].ends_with(char::is_alphanumeric) || text[end..].starts_with(char::is_alphanumeric);
+        if secret.len() > SHORT_BYTES_MAX || !is_in_word {
+            out.extend([&text[done..start], HIDDEN]);
+            done = end;
+        }
+    }
+    out + &text[done..]
 }
 
 #[cfg(test)]
 mod tests {
+    use super::*;
     use crate::config::{Config, ConfigDef, Setting};
+
+    #[test]
+    fn headers_are_secret_and_quotes_of_secrets_are_hidden() {
+        let settings = [("http.header.Cookie", "crumbs"), ("header.converter", "Simple"), ("password", "e")];
+        let secrets =
+            Secrets::of(&settings.map(|(name, value)| (name.into(), value.into())).into(), |_| false);
+        assert_eq!(Vec::from_iter(secrets.shown().values()), ["Simple", HIDDEN, HIDDEN]);
+        assert_eq!(secrets.redact("refused: e, 2crumbs"), "refused: [hidden], 2[hidden]");
+    }
 
     #[test]
     fn debug_output_has_no_secret() {

@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use self::sink::SinkFactory;
 use self::source::SourceFactory;
-use crate::config::{Config, ConfigDef};
+use crate::config::{Config, ConfigDef, NameRule, Remark, Settings, review};
 use crate::{
     Converter, ConverterPlugin, Error, Predicate, PredicatePlugin, Reader, ReaderConnector, SinkConnector,
     SourceConnector, Transform, TransformPlugin, Writer, WriterConnector,
@@ -32,6 +32,8 @@ pub struct Plugin {
     version: String,
     config: Arc<dyn Fn() -> ConfigDef + Send + Sync>,
     kind: PluginKind,
+    /// `None` for a plug-in that may read any name.
+    rules: Option<&'static [NameRule]>,
 }
 
 type ConverterFactory = dyn Fn(&Config, bool) -> Result<Arc<dyn Converter>, Error> + Send + Sync;
@@ -92,7 +94,14 @@ impl Plugin {
         let version =
             if class.starts_with("org.apache.kafka.") { KAFKA_VERSION } else { env!("CARGO_PKG_VERSION") }
                 .to_owned();
-        Self { class: class.to_owned(), aliases: Vec::new(), version, config: Arc::new(config), kind }
+        Self {
+            class: class.to_owned(),
+            aliases: Vec::new(),
+            version,
+            config: Arc::new(config),
+            kind,
+            rules: None,
+        }
     }
 
     /// The same with one more name under which configurations may ask for it.
@@ -106,6 +115,19 @@ impl Plugin {
     #[must_use]
     pub fn version(self, version: &str) -> Self {
         Self { version: version.to_owned(), ..self }
+    }
+
+    /// The same for a connector that reads only the settings that it defines or that these rules accept. The
+    /// worker then reports every other name, and refuses near misses.
+    #[must_use]
+    pub fn strict(self, rules: &'static [NameRule]) -> Self {
+        Self { rules: Some(rules), ..self }
+    }
+
+    /// Returns the settings that a [strict](Self::strict) connector would ignore.
+    pub fn review(&self, settings: &Settings) -> Vec<Remark> {
+        let Some(rules) = self.rules else { return Vec::new() };
+        review::review(&definitions::for_connector(self).and(self.config()), rules, settings)
     }
 
     /// The class name that tools are shown.

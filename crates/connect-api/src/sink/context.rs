@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 
 use super::Offsets;
 use crate::connector_events::ConnectorEvents;
-use crate::{Error, SinkRecord};
+use crate::{Error, SinkRecord, Warnings};
 
 /// Connect's side of a sink connector. Cheap to clone.
 #[derive(Clone, Default)]
@@ -45,6 +45,7 @@ pub struct SinkTaskContext {
     errant: Option<ErrantRecordReporter>,
     connector: Arc<str>,
     task: usize,
+    warnings: Warnings,
 }
 
 /// What a task wants of its consumer; the worker carries it out after each call of the task.
@@ -66,7 +67,13 @@ impl SinkTaskContext {
 
     #[doc(hidden)]
     pub fn new(connector: &str, task: usize, errant: Option<ErrantRecordReporter>) -> Self {
-        Self { wishes: Arc::default(), errant, connector: connector.into(), task }
+        Self {
+            wishes: Arc::default(),
+            errant,
+            connector: connector.into(),
+            task,
+            warnings: Warnings::default(),
+        }
     }
 
     /// Takes records that alone are bad, so that the task can go on without them. `None` if the connector has
@@ -117,6 +124,11 @@ impl SinkTaskContext {
     /// The partitions that are this task's now.
     pub fn assignment(&self) -> Vec<TopicPartition> {
         self.wishes.lock().assignment.iter().cloned().collect()
+    }
+
+    /// The warnings in the task's status.
+    pub fn warnings(&self) -> &Warnings {
+        &self.warnings
     }
 
     /// The connector's name.

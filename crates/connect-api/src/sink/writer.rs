@@ -173,10 +173,10 @@ impl<W: Writer> WriterTask<W> {
             return error;
         }
         if self.retries >= self.retries_max {
-            return Error::new(format!("{error} (after {} retries)", self.retries));
+            return Error::new(format!("{error} (after {} retries)", self.retries)).retry_after(error.wait());
         }
         let pause = self.backoff.saturating_mul(2u32.saturating_pow(self.retries));
-        self.context.retry_after(pause.min(BACKOFF_MAX.max(self.backoff)));
+        self.context.retry_after(pause.min(BACKOFF_MAX.max(self.backoff)).max(error.wait()));
         self.retries += 1;
         error
     }

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use futures_util::future::{BoxFuture, try_join_all};
 use parking_lot::Mutex;
 
-use crate::Error;
 use crate::connector_events::ConnectorEvents;
 use crate::data::Map;
+use crate::{Error, Warnings};
 
 type Lookup = dyn Fn(Vec<Map>) -> BoxFuture<'static, Result<Vec<Option<Map>>, Error>> + Send + Sync;
 
@@ -87,6 +87,7 @@ pub struct SourceTaskContext {
     transactions: Option<TransactionContext>,
     connector: Arc<str>,
     task: usize,
+    warnings: Warnings,
 }
 
 impl SourceTaskContext {
@@ -102,7 +103,7 @@ impl SourceTaskContext {
         offsets: OffsetReader,
         transactions: Option<TransactionContext>,
     ) -> Self {
-        Self { offsets, transactions, connector: connector.into(), task }
+        Self { offsets, transactions, connector: connector.into(), task, warnings: Warnings::default() }
     }
 
     /// Where to go on in this part of the source; `None` if it was never read.
@@ -118,6 +119,11 @@ impl SourceTaskContext {
     /// Says where transactions end. Only with exactly-once delivery and `transaction.boundary=connector`.
     pub fn transactions(&self) -> Option<&TransactionContext> {
         self.transactions.as_ref()
+    }
+
+    /// The warnings in the task's status.
+    pub fn warnings(&self) -> &Warnings {
+        &self.warnings
     }
 
     /// The connector's name.

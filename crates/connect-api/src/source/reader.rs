@@ -147,7 +147,7 @@ impl<R: Reader> SourceTask for ReaderTask<R> {
             Some(batch) = self.batches.recv() => Ok(batch),
             Some(ended) = self.running.join_next() => match ended.context("the reader panicked")? {
                 // Only a restart of the task can retry.
-                Err(error) if error.is_retriable() => Err(Error::new(error.to_string())),
+                Err(error) if error.is_retriable() => Err(Error::new(error.to_string()).retry_after(error.wait())),
                 ended => ended.map(|()| Vec::new()),
             },
             () = tokio::time::sleep(IDLE) => Ok(Vec::new()),

@@ -196,6 +196,7 @@ impl Herder {
         Status {
             state,
             trace: None,
+            warnings: Vec::new(),
             worker_id: self.id.clone(),
             generation: self.role.borrow().generation,
             version: None,

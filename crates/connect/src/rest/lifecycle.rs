@@ -42,6 +42,7 @@ fn job_json(job: &Job, status: &Status, restart: Option<Restart>) -> Value {
         Some(("worker_id", json!(status.worker_id))),
         Some(("version", json!(status.version))),
         status.trace.as_ref().map(|trace| ("trace", json!(trace))),
+        (!status.warnings.is_empty()).then(|| ("warnings", json!(status.warnings))),
     ];
     members.into_iter().flatten().collect()
 }

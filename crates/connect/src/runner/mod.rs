@@ -1,4 +1,7 @@
 //! Runs one connector or task: reports its status, and starts it again with back-off when it fails or panics.
+//!
+//! A [halt](Error::halt) protects data, and its reason may go out of sight while the danger stays. So only an
+//! operator starts such a job again.
 
 mod connector;
 mod dead_letters;
@@ -21,7 +24,7 @@ use tokio::time::{Instant, sleep};
 
 pub(crate) use self::pipeline::check_worker_converters;
 use self::tolerance::Tolerance;
-use crate::config::{Config, Settings};
+use crate::config::{Config, Harm, Secrets, Settings};
 use crate::herder::Herder;
 use crate::job::Job;
 use crate::limits::TRACE_BYTES_MAX;
@@ -29,7 +32,7 @@ use crate::metrics::{Counter, Counters};
 use crate::store::config_state::{ConfigState, TargetState};
 use crate::store::statuses::{State, Status};
 use crate::unstable::PluginKind;
-use crate::{Background, Error};
+use crate::{Background, Error, Plugin, Warnings};
 
 /// The state that a job is to be in; `None` ends it.
 type Order = Option<TargetState>;
@@ -61,6 +64,8 @@ impl Runner {
             orders: orders.subscribe(),
             reports,
             version: None,
+            warnings: Warnings::default(),
+            secrets: Secrets::of(&Settings::new(), |_| false),
         };
         let running = select(Arc::clone(herder).cancelled().boxed(), run.supervise().boxed());
         Self {
@@ -93,6 +98,9 @@ struct Run {
     orders: watch::Receiver<Order>,
     reports: watch::Sender<Status>,
     version: Option<String>,
+    /// Those of the present attempt.
+    warnings: Warnings,
+    secrets: Secrets,
 }
 
 impl Run {
@@ -109,10 +117,11 @@ impl Run {
             if policy.is_some_and(|policy| began.elapsed() > policy.max) {
                 backoff = policy;
             }
-            let pause = backoff.as_mut().map(|backoff| backoff.next());
+            let pause = backoff.as_mut().filter(|_| !error.is_halt()).map(|it| it.next().max(error.wait()));
             let next =
                 pause.map_or("waits for a restart".to_owned(), |pause| format!("restarts in {pause:?}"));
-            tracing::error!("{} {} failed and {next}: {error}", self.job.kind(), self.job);
+            let reason = self.shown(&error);
+            tracing::error!("{} {} failed and {next}: {reason}", self.job.kind(), self.job);
             let failed_under = self.order();
             tokio::select! {
                 () = sleep(pause.unwrap_or_default()), if pause.is_some() => {}
@@ -124,6 +133,7 @@ impl Run {
     async fn attempt(&mut self) -> Result<(), Error> {
         let herder = Arc::clone(&self.herder);
         let (plugin, config) = herder.configure(&self.connector_settings)?;
+        self.review(plugin, &config)?;
         let version = Some(plugin.plugin_version().to_owned());
         if self.job.task.is_none() {
             self.version = version;
@@ -147,6 +157,31 @@ impl Run {
             PluginKind::Sink(factory) => sink::run(self, &**factory, parts).boxed().await,
             _ => Err(Error::new(format!("{} is not a connector", plugin.class()))),
         }
+    }
+
+    /// Stored settings may be older than the validation that would refuse them. They stop a job only if it would
+    /// expose data.
+    fn review(&mut self, plugin: &Plugin, config: &Config) -> Result<(), Error> {
+        let definition = plugin.config();
+        self.secrets = Secrets::of(config.settings(), |name| definition.is_password(name));
+        self.warnings = Warnings::default();
+        for remark in plugin.review(config.settings()) {
+            if remark.harm == Harm::Exposes {
+                return Err(Error::halt(format!(
+                    "the connector would copy what its settings say to hide, so change them: {}",
+                    remark.message
+                )));
+            }
+            if self.job.task.is_none() {
+                self.warnings.set(&remark.name, &format!("connector {}: {}", self.job, remark.message));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns an error as the log may show it.
+    fn shown(&self, error: &Error) -> String {
+        self.secrets.redact(&error.to_string())
     }
 
     fn order(&mut self) -> Order {
@@ -175,11 +210,13 @@ impl Run {
 
     /// Writes the status if it has changed. A running task's error is one that it is retrying.
     async fn report(&mut self, state: State, error: Option<&Error>) {
-        let trace = error.map(trace);
-        if matches!(&*self.reports.borrow(), last if last.state == state && last.trace == trace) {
+        let trace = error.map(|error| self.secrets.redact(&trace(error)));
+        let warnings = self.warnings.messages();
+        if matches!(&*self.reports.borrow(), last if last.state == state && last.trace == trace && last.warnings == warnings)
+        {
             return;
         }
-        let status = Status { trace, version: self.version.clone(), ..self.herder.status(state) };
+        let status = Status { trace, warnings, version: self.version.clone(), ..self.herder.status(state) };
         self.reports.send_replace(status.clone());
         self.herder.statuses.put(&self.job, Some(status)).await;
     }

@@ -51,6 +51,7 @@ pub(super) async fn run(run: &mut Run, factory: &dyn SinkFactory, parts: TaskPar
     let TaskParts { settings, config, pipeline, tolerance } = parts;
     let reporter = tolerance.has_reporter().then(|| ErrantRecordReporter::new(tolerance.clone()));
     let context = SinkTaskContext::new(&run.job.connector, run.task_number(), reporter);
+    run.warnings = context.warnings().clone();
     let clients = run.herder.clients(Some(&config));
     let mut consumer = clients.consumer_config(&format!("connector-consumer-{}", run.job))?;
     consumer.group_id = Some(clients.sink_group(&run.job.connector)?);
@@ -199,7 +200,7 @@ impl Sink<'_> {
                 IDLE_PUT_INTERVAL
             }
             Err(error) if error.is_retriable() => {
-                tracing::warn!("task {} retries: {error}", self.run.job);
+                tracing::warn!("task {} retries: {}", self.run.job, self.run.shown(&error));
                 self.run.counters.add(Counter::Retries, 1);
                 self.retrying = Some(error);
                 self.context.wishes().lock().retry_after.take().unwrap_or_else(|| self.backoff.next())

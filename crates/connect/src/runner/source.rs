@@ -62,6 +62,7 @@ pub(super) async fn run(run: &mut Run, factory: &dyn SourceFactory, parts: TaskP
     let boundaries = TransactionContext::default();
     let offered = (transactions == Transactions::ByConnector).then(|| boundaries.clone());
     let context = SourceTaskContext::new(&run.job.connector, run.task_number(), offsets.reader(), offered);
+    run.warnings = context.warnings().clone();
     let mut source = Source {
         task: factory.start_task(settings, context).await?,
         writer: SourceWriter { producer, pipeline, tolerance, topics, in_flight: VecDeque::new() },
@@ -187,7 +188,7 @@ impl Source<'_> {
     }
 
     async fn pause_after(&mut self, error: &Error) {
-        tracing::warn!("task {} polls again: {error}", self.run.job);
+        tracing::warn!("task {} polls again: {}", self.run.job, self.run.shown(error));
         self.run.counters.add(Counter::Retries, 1);
         self.run.report(State::Running, Some(error)).await;
         let _ = timeout(self.backoff.next(), self.run.orders.changed()).await;

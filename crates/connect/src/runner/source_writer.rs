@@ -58,9 +58,15 @@ type Prepared = Option<Arc<str>>;
 
 impl SourceWriter {
     pub(super) async fn send(&mut self, run: &Run, records: Vec<SourceRecord>) -> Result<(), Error> {
-        let (mut prepared, before) = (None, self.in_flight.len());
-        for SourceRecord { record, source_partition: partition, source_offset: offset, batch } in records {
-            if let Some(batch) = batch {
+        let (mut prepared, mut before) = (None, self.in_flight.len());
+        for record in records {
+            let is_offset_only = record.is_offset_only();
+            let SourceRecord { record, source_partition: partition, source_offset: offset, batch } = record;
+            if is_offset_only {
+                self.in_flight
+                    .push_back(InFlight { origin: Origin::Record { partition, offset }, delivery: None });
+                before += 1;
+            } else if let Some(batch) = batch {
                 self.send_batch(run, batch.records(), &record, partition, &mut prepared).await?;
             } else {
                 let delivery = self.send_record(run, record, &mut prepared).await?;

@@ -31,6 +31,9 @@ pub(crate) struct Status {
     pub(crate) worker_id: String,
     pub(crate) generation: i32,
     pub(crate) version: Option<String>,
+    /// Kafka's workers neither write nor read this member.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) warnings: Vec<String>,
 }
 
 #[derive(Default)]

@@ -1,13 +1,19 @@
 //! The result of a validation, and its JSON: Kafka's `ConfigInfos`.
 
+use std::collections::BTreeMap;
+
 use serde_json::{Value, json};
 
 use super::Submitted;
-use crate::config::{ConfigDef, ConfigValue, Kind, Setting};
+use crate::config::{ConfigDef, ConfigValue, HIDDEN, Kind, Setting};
 
 /// Each setting's definition, if it has one, with its value and errors.
 #[derive(Default)]
-pub(crate) struct Findings(Vec<(Option<Setting>, ConfigValue)>);
+pub(crate) struct Findings {
+    entries: Vec<(Option<Setting>, ConfigValue)>,
+    /// By name. They are no part of Kafka's format, so they are left out where there are none.
+    warnings: BTreeMap<String, String>,
+}
 
 impl Findings {
     /// Validates settings against a definition. They take the place of earlier ones of the same name.
@@ -28,13 +34,18 @@ impl Findings {
         self.value(name).errors.push(message.into());
     }
 
+    pub(super) fn warning(&mut self, name: &str, message: String) {
+        self.entry(name);
+        self.warnings.insert(name.to_owned(), message);
+    }
+
     pub(super) fn errors(&self) -> Vec<&str> {
-        self.0.iter().flat_map(|(_, value)| &value.errors).map(String::as_str).collect()
+        self.entries.iter().flat_map(|(_, value)| &value.errors).map(String::as_str).collect()
     }
 
     /// Puts a variable back in the place of the secret that it resolved to.
     pub(super) fn hide(&mut self, name: &str, variable: &str, secret: &str) {
-        for (_, found) in &mut self.0 {
+        for (_, found) in &mut self.entries {
             if found.name == name {
                 found.value = Some(variable.to_owned());
                 if found.errors.iter().any(|error| error.starts_with("Invalid value")) {
@@ -50,31 +61,35 @@ impl Findings {
 
     pub(crate) fn to_json(&self, class: &str) -> Value {
         let mut groups = Vec::new();
-        for group in self.0.iter().filter_map(|(setting, _)| setting.as_ref()?.group.as_ref()) {
+        for group in self.entries.iter().filter_map(|(setting, _)| setting.as_ref()?.group.as_ref()) {
             if !groups.contains(&group) {
                 groups.push(group);
             }
         }
         let config = |(setting, found): &(Option<Setting>, ConfigValue)| {
-            let value = json!({
+            let mut value = json!({
                 "name": found.name,
                 "value": shown(setting.as_ref(), found.value.as_deref()),
                 "recommended_values": found.recommended,
                 "errors": found.errors,
                 "visible": true,
             });
+            if let Some(warning) = self.warnings.get(&found.name) {
+                value["warnings"] = json!([warning]);
+            }
             json!({ "definition": setting.as_ref().map(definition_json), "value": value })
         };
-        let configs: Value = self.0.iter().map(config).collect();
+        let configs: Value = self.entries.iter().map(config).collect();
         json!({ "name": class, "error_count": self.errors().len(), "groups": groups, "configs": configs })
     }
 
     fn entry(&mut self, name: &str) -> &mut (Option<Setting>, ConfigValue) {
-        let index = self.0.iter().position(|(_, value)| value.name == name).unwrap_or(self.0.len());
-        if index == self.0.len() {
-            self.0.push((None, ConfigValue { name: name.to_owned(), ..ConfigValue::default() }));
+        let index =
+            self.entries.iter().position(|(_, value)| value.name == name).unwrap_or(self.entries.len());
+        if index == self.entries.len() {
+            self.entries.push((None, ConfigValue { name: name.to_owned(), ..ConfigValue::default() }));
         }
-        &mut self.0[index]
+        &mut self.entries[index]
     }
 }
 
@@ -95,5 +110,5 @@ pub(crate) fn definition_json(setting: &Setting) -> Value {
 }
 
 fn shown<'a>(setting: Option<&Setting>, text: Option<&'a str>) -> Option<&'a str> {
-    text.map(|text| if setting.is_some_and(|it| it.kind == Kind::Password) { "[hidden]" } else { text })
+    text.map(|text| if setting.is_some_and(|it| it.kind == Kind::Password) { HIDDEN } else { text })
 }

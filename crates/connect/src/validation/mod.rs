@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use self::findings::Findings;
 pub(crate) use self::findings::definition_json;
 use self::versions::VersionRange;
-use crate::config::{Pattern, Settings};
+use crate::config::{Harm, Pattern, Settings};
 use crate::herder::{Herder, Refusal};
 use crate::unstable::{PluginKind, PluginRole, SourceFactory, items};
 pub(crate) use crate::unstable::{definitions, versions};
@@ -56,6 +56,7 @@ pub(crate) async fn validate(herder: &Herder, submitted: &Submitted) -> Result<F
     } else {
         validation.connect_settings(plugin)?;
         validation.own_settings(plugin).await;
+        validation.ignored_settings(plugin);
         validation.overrides(plugin);
         validation.converters();
     }
@@ -144,6 +145,15 @@ impl<'a> Validation<'a> {
         self.findings.validate("", &definition, self.given);
         for value in report.values() {
             self.findings.value(&value.name).errors.clone_from(&value.errors);
+        }
+    }
+
+    fn ignored_settings(&mut self, plugin: &Plugin) {
+        for remark in plugin.review(self.resolved) {
+            match remark.harm {
+                Harm::Unknown => self.findings.warning(&remark.name, remark.message),
+                _ => self.findings.error(&remark.name, remark.message),
+            }
         }
     }
 

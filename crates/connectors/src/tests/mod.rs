@@ -6,6 +6,8 @@ mod files;
 mod http;
 #[cfg(feature = "objects")]
 mod objects;
+#[cfg(feature = "all")]
+mod settings;
 #[cfg(feature = "sqlite")]
 mod sqlite;
 mod types;

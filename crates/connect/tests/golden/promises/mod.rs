@@ -2,6 +2,7 @@
 
 mod access;
 mod delivery;
+mod guards;
 mod numbers;
 
 use klamm_connect::{Plugin, Plugins, RestClient, Worker};

@@ -1,0 +1,226 @@
+//! The settings of Debezium's and Confluent's connectors that those of this crate do not obey.
+//!
+//! A name belongs here if it decides what is copied, masked or where it goes. Any other unknown name only gets a
+//! warning. The first rule that has a name counts.
+
+use klamm_connect_api::config::Harm::{Exposes, Misleads};
+use klamm_connect_api::config::NameRule;
+
+const REMOVE: &str = "remove it if the behaviour in the manual suits you";
+const REPLACE_FIELD: &str = "use the transform ReplaceField instead";
+const HEADERS: NameRule = NameRule::accepted(&["http.header.*"]);
+const UTC_ONLY: NameRule = NameRule::ignored(&["db.timezone", "timezone"], Misleads, "times are in UTC")
+    .unless_is(&["UTC", "Etc/UTC", "GMT", "Z"]);
+const QUOTING: NameRule =
+    NameRule::ignored(&["quote.sql.identifiers"], Misleads, "names are always quoted").unless_is(&["always"]);
+const SKIPS_TOMBSTONES: NameRule =
+    NameRule::ignored(&["behavior.on.null.values"], Misleads, "tombstones are skipped")
+        .unless_is(&["ignore"]);
+
+pub(crate) const NONE: &[NameRule] = &[];
+
+pub(crate) const POSTGRES_SOURCE: &[NameRule] = &[
+    NameRule::hiding(&[
+        "schema.include.list",
+        "schema.exclude.list",
+        "table.include.list",
+        "table.exclude.list",
+        "column.include.list",
+        "column.exclude.list",
+    ]),
+    NameRule::ignored(
+        &["column.mask.*", "column.truncate.*"],
+        Exposes,
+        "leave the column out with column.exclude.list",
+    ),
+    NameRule::ignored(
+        &[
+            "schema.whitelist",
+            "schema.blacklist",
+            "table.whitelist",
+            "table.blacklist",
+            "column.whitelist",
+            "column.blacklist",
+        ],
+        Exposes,
+        "its present name ends in include.list or exclude.list",
+    ),
+    NameRule::ignored(
+        &["snapshot.select.statement.overrides*", "snapshot.include.collection.list"],
+        Exposes,
+        "a snapshot has all published rows, so filter them in the publication",
+    ),
+    NameRule::ignored(&["database.server.name"], Misleads, "its present name is topic.prefix")
+        .unless(|value, settings| settings.get("topic.prefix").is_some_and(|prefix| prefix.trim() == value)),
+    NameRule::ignored(&["time.precision.mode"], Misleads, "times and timestamps are in microseconds"),
+    NameRule::ignored(&["binary.handling.mode"], Misleads, REMOVE).unless_is(&["bytes"]),
+    NameRule::ignored(&["interval.handling.mode"], Misleads, "intervals are text").unless_is(&["string"]),
+    NameRule::ignored(&["topic.delimiter"], Misleads, "use the transform RegexRouter").unless_is(&["."]),
+    NameRule::ignored(&["topic.naming.strategy"], Misleads, "use the transform RegexRouter")
+        .unless_is(&["io.debezium.schema.SchemaTopicNamingStrategy"]),
+    NameRule::ignored(&["schema.name.adjustment.mode", "field.name.adjustment.mode"], Misleads, REMOVE)
+        .unless_is(&["none"]),
+    NameRule::ignored(&["unavailable.value.placeholder", "toasted.value.placeholder"], Misleads, REMOVE)
+        .unless_is(&["__debezium_unavailable_value"]),
+    NameRule::ignored(
+        &[
+            "provide.transaction.metadata",
+            "skip.messages.without.change",
+            "slot.drop.on.stop",
+            "slot.failover",
+        ],
+        Misleads,
+        REMOVE,
+    )
+    .unless_is(&["false"]),
+    NameRule::ignored(
+        &[
+            "message.key.columns",
+            "signal.data.collection",
+            "signal.kafka.topic",
+            "converters",
+            "post.processors",
+            "hstore.handling.mode",
+            "replica.identity.autoset.values",
+            "database.initial.statements",
+            "slot.stream.params",
+            "message.prefix.include.list",
+            "column.propagate.source.type",
+            "datatype.propagate.source.type",
+        ],
+        Misleads,
+        REMOVE,
+    ),
+    NameRule::ignored(&["plugin.name"], Misleads, "only pgoutput is used").unless_is(&["pgoutput"]),
+];
+
+pub(crate) const SQL_SOURCE: &[NameRule] = &[
+    UTC_ONLY,
+    QUOTING,
+    NameRule::ignored(
+        &["timestamp.delay.interval.ms"],
+        Misleads,
+        "it needs a mode with a timestamp; mode=incrementing misses rows that commit late",
+    )
+    .unless(|value, settings| {
+        value == "0" || settings.get("mode").is_none_or(|it| it.trim() != "incrementing")
+    }),
+    NameRule::ignored(
+        &["table.blacklist", "table.exclude.list"],
+        Exposes,
+        "list only the wanted ones in tables",
+    ),
+    NameRule::ignored(&["query.suffix"], Exposes, "make it a part of query"),
+    NameRule::ignored(
+        &["table.whitelist", "table.include.list", "schema.pattern", "catalog.pattern"],
+        Misleads,
+        "list each SCHEMA.TABLE in tables",
+    ),
+    NameRule::ignored(&["timestamp.initial"], Misleads, "put the condition into query"),
+    NameRule::ignored(&["numeric.mapping", "numeric.precision.mapping"], Misleads, "decimals are strings"),
+    NameRule::ignored(
+        &["timestamp.granularity", "timestamp.columns.mapping", "incrementing.column.mapping"],
+        Misleads,
+        REMOVE,
+    ),
+];
+
+pub(crate) const SQL_SINK: &[NameRule] = &[
+    UTC_ONLY,
+    QUOTING,
+    NameRule::ignored(
+        &["fields.whitelist", "field.include.list", "field.exclude.list"],
+        Exposes,
+        REPLACE_FIELD,
+    ),
+    NameRule::ignored(&["primary.key.mode", "primary.key.fields"], Misleads, "use pk.mode and pk.fields"),
+    NameRule::ignored(&["schema.evolution"], Misleads, "use auto.create and auto.evolve"),
+    NameRule::ignored(&["use.time.zone", "database.time_zone"], Misleads, "times are in UTC")
+        .unless_is(&["UTC"]),
+    NameRule::ignored(
+        &["collection.name.format", "collection.naming.strategy", "table.naming.strategy"],
+        Misleads,
+        "use table.name.format",
+    ),
+    NameRule::ignored(
+        &["column.naming.strategy", "timestamp.fields.list", "truncate.enabled"],
+        Misleads,
+        REMOVE,
+    ),
+];
+
+pub(crate) const OBJECT_SINK: &[NameRule] = &[
+    UTC_ONLY,
+    SKIPS_TOMBSTONES,
+    NameRule::ignored(
+        &["partition.time.format"],
+        Misleads,
+        "Y is the year of the week, which files the last days of December under the next year; write y",
+    )
+    .unless(|pattern, _| {
+        let letters: String = pattern.split('\'').step_by(2).collect();
+        !letters.contains('Y') || letters.contains('w')
+    }),
+    NameRule::ignored(
+        &["s3.ssea.name", "s3.sse.*"],
+        Exposes,
+        "make that encryption the default of the bucket, and remove the setting",
+    ),
+    NameRule::ignored(&["format.class"], Misleads, "use format"),
+    NameRule::ignored(&["s3.bucket.name", "topics.dir"], Misleads, "make it a part of store.url"),
+    NameRule::ignored(
+        &[
+            "partitioner.class",
+            "path.format",
+            "partition.field.name",
+            "partition.duration.ms",
+            "timestamp.field",
+        ],
+        Misleads,
+        "use partition.fields, partition.time.format and partition.time.field",
+    )
+    .unless_is(&["io.confluent.connect.storage.partitioner.DefaultPartitioner"]),
+    NameRule::ignored(&["timestamp.extractor"], Misleads, "use partition.time.field").unless_is(&["Record"]),
+    NameRule::ignored(&["store.kafka.keys", "store.kafka.headers"], Misleads, "only values are stored")
+        .unless_is(&["false"]),
+    NameRule::ignored(&["s3.compression.type"], Misleads, REMOVE).unless_is(&["none"]),
+    NameRule::ignored(&["directory.delim", "file.delim", "s3.acl.canned"], Misleads, REMOVE),
+];
+
+pub(crate) const SEARCH_SINK: &[NameRule] = &[
+    HEADERS,
+    NameRule::ignored(&["behavior.on.null.values"], Misleads, "a tombstone deletes its document")
+        .unless_is(&["delete"]),
+    NameRule::ignored(&["write.method", "index.write.method"], Misleads, "a record replaces its document")
+        .unless_is(&["insert"]),
+    NameRule::ignored(&["behavior.on.malformed.documents"], Misleads, "use errors.tolerance")
+        .unless_is(&["fail"]),
+    NameRule::ignored(&["connection.username"], Misleads, "use connection.user"),
+    NameRule::ignored(&["topic.index.map", "topic.to.external.resource.mapping"], Misleads, "use index"),
+    NameRule::ignored(&["data.stream.*"], Misleads, "data streams are not supported")
+        .unless_is(&["none", "false"]),
+    NameRule::ignored(
+        &["topic.key.ignore", "key.ignore.id.strategy", "external.version.header"],
+        Misleads,
+        REMOVE,
+    ),
+];
+
+pub(crate) const HTTP: &[NameRule] = &[
+    HEADERS,
+    SKIPS_TOMBSTONES,
+    NameRule::ignored(
+        &["regex.patterns", "regex.replacements"],
+        Exposes,
+        "use the transform MaskField instead",
+    ),
+    NameRule::ignored(&["http.api.url"], Misleads, "use connection.url"),
+    NameRule::ignored(&["request.method"], Misleads, "use http.method"),
+    NameRule::ignored(&["headers"], Misleads, "use http.header.NAME"),
+    NameRule::ignored(&["request.body.format", "batch.json.as.array"], Misleads, "use format"),
+    NameRule::ignored(
+        &["batch.prefix", "batch.suffix", "batch.separator", "batch.key.pattern"],
+        Misleads,
+        REMOVE,
+    ),
+];

@@ -1,0 +1,54 @@
+//! Settings that a connector would ignore.
+
+use klamm_connect_api::config::Harm::{self, Exposes, Misleads, Unknown};
+
+use super::*;
+
+const CASES: &[(&str, &str, Option<Harm>)] = &[
+    ("postgres-source", "column.mask.with.8.chars=public.t.card", Some(Exposes)),
+    ("postgres-source", "colume.mask.with.8.chars=public.t.card", Some(Exposes)),
+    ("postgres-source", "column.exclude.lists=public.t.card", Some(Exposes)),
+    ("postgres-source", "COLUMN_EXCLUDE_LIST=public.t.card", Some(Exposes)),
+    ("postgres-source", "table.whitelist=public.t", Some(Exposes)),
+    ("postgres-source", "transform=mask", Some(Exposes)),
+    ("postgres-source", "time.precision.mode=connect", Some(Misleads)),
+    ("postgres-source", "snapshot.mod=never", Some(Misleads)),
+    ("postgres-source", "heartbeat.interval.ms=1000", Some(Unknown)),
+    ("postgres-source", "plugin.name=pgoutput & table.whitelist= & column.include.list=a", None),
+    (
+        "postgres-source",
+        "name=a & transforms.a.type=b & producer.override.acks=1 & errors.tolerance=all",
+        None,
+    ),
+    ("sql-source", "mode=incrementing & timestamp.delay.interval.ms=8000", Some(Misleads)),
+    ("sql-source", "mode=timestamp & timestamp.delay.interval.ms=8000 & db.timezone=utc", None),
+    ("sql-source", "db.timezone=America/Bogota", Some(Misleads)),
+    ("sql-sink", "fields.whitelist=id", Some(Exposes)),
+    ("s3-sink", "partition.time.format='year'=YYYY/'month'=MM", Some(Misleads)),
+    ("s3-sink", "partition.time.format='Year'=yyyy", None),
+    ("s3-sink", "partition.time.format=YYYY-ww", None),
+    ("elasticsearch-sink", "behavior.on.null.values=ignore", Some(Misleads)),
+    ("http-sink", "http.header.X-Id=1 & batch.size=1 & topics=t", None),
+];
+
+#[test]
+fn ignored_settings_are_judged_by_their_harm() {
+    let plugins = crate::plugins();
+    for (class, settings, harm) in CASES {
+        let remarks = plugins.connector(class).unwrap().review(config(ConfigDef::new(), settings).settings());
+        assert_eq!(
+            Vec::from_iter(remarks.iter().map(|it| it.harm)),
+            harm.as_slice(),
+            "{settings}: {remarks:?}"
+        );
+    }
+}
+
+#[test]
+fn every_connector_of_this_crate_reports_unknown_names() {
+    let plugins = crate::plugins().with_all(crate::exec_plugins());
+    let settings = config(ConfigDef::new(), "colour=blue");
+    for plugin in plugins.iter().filter(|it| !it.class().starts_with("org.apache.")) {
+        assert_eq!(plugin.review(settings.settings()).len(), 1, "{}", plugin.class());
+    }
+}
