@@ -1,38 +1,15 @@
 //! Calls to a Connect worker's REST API, and the hiding of the secrets in its answers.
 
-use std::collections::BTreeMap;
-
+pub(crate) use klamm_connect_api::config::{HIDDEN, Secrets};
 use reqwest::{Method, Url};
 use serde_json::Value;
 
 use crate::limits::{CALL_TIMEOUT, CONNECT_ANSWER_BYTES_MAX};
 use crate::problem::{Problem, Result};
 
-pub(crate) const HIDDEN: &str = "[hidden]";
-/// Parts of the names of secret settings. Many plug-ins declare their secrets as plain strings.
-const SECRET_WORDS: &[&str] = &[
-    "pass",
-    "pwd",
-    "secret",
-    "token",
-    "credential",
-    "jaas",
-    "auth",
-    "private",
-    "headers",
-    "apikey",
-    "keyfile",
-];
-
 pub(crate) struct Connect {
     http: reqwest::Client,
     url: Url,
-}
-
-/// A connector's settings without their secrets.
-pub(crate) struct Settings {
-    pub(crate) shown: BTreeMap<String, String>,
-    secrets: Vec<String>,
 }
 
 impl Connect {
@@ -69,7 +46,7 @@ impl Connect {
         }
     }
 
-    pub(crate) async fn settings(&self, connector: &str) -> Result<Settings> {
+    pub(crate) async fn settings(&self, connector: &str) -> Result<Secrets> {
         let config = self.call(Method::GET, &["connectors", connector, "config"], None).await?;
         let path = ["connector-plugins", text(&config["connector.class"]), "config"];
         let definitions = match self.call(Method::GET, &path, None).await {
@@ -77,7 +54,7 @@ impl Connect {
             Err(problem) if problem.status.is_client_error() => Value::Null,
             answer => answer?,
         };
-        Ok(Settings::new(&config, &definitions))
+        Ok(secrets(&config, &definitions))
     }
 
     fn failure(&self, what: &str) -> Problem {
@@ -88,37 +65,12 @@ impl Connect {
     }
 }
 
-impl Settings {
-    fn new(config: &Value, definitions: &Value) -> Self {
-        let mut settings = Self { shown: BTreeMap::new(), secrets: Vec::new() };
-        for (name, value) in config.as_object().into_iter().flatten() {
-            let mut value = text(value);
-            let is_declared =
-                items(definitions).iter().any(|it| it["name"] == *name && it["type"] == "PASSWORD");
-            if !value.is_empty() && (is_declared || looks_secret(name, value)) {
-                settings.secrets.push(value.to_owned());
-                value = HIDDEN;
-            }
-            settings.shown.insert(name.clone(), value.to_owned());
-        }
-        // A short secret may be a part of a long one.
-        settings.secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
-        settings
-    }
-
-    /// Returns a stack trace without the secrets that it quotes.
-    pub(crate) fn redact(&self, trace: &str) -> String {
-        let secrets = self.secrets.iter().filter(|secret| !HIDDEN.contains(secret.as_str()));
-        secrets.fold(trace.to_owned(), |trace, secret| trace.replace(secret, HIDDEN))
-    }
-}
-
-fn looks_secret(name: &str, value: &str) -> bool {
-    let (name, value) = (name.to_lowercase(), value.to_lowercase());
-    SECRET_WORDS.iter().any(|word| name.contains(word))
-        || name.ends_with("key")
-        || ["password=", "pwd=", "key=", "secret=", "token="].iter().any(|part| value.contains(part))
-        || (value.contains("://") || value.starts_with("jdbc:")) && value.contains(['@', '?', ';'])
+fn secrets(config: &Value, definitions: &Value) -> Secrets {
+    let settings =
+        config.as_object().into_iter().flatten().map(|(name, value)| (name.clone(), text(value).into()));
+    Secrets::of(&settings.collect(), |name| {
+        items(definitions).iter().any(|it| it["name"] == name && it["type"] == "PASSWORD")
+    })
 }
 
 pub(crate) fn text(json: &Value) -> &str {
@@ -142,8 +94,8 @@ mod tests {
             "azure": "AccountName=a;AccountKey=b", "odbc": "Server=h;Pwd=x",
             "dsn": "host=db password=x", "key.converter": "Json", "site": "https://example.org/a",
         });
-        let settings = Settings::new(&config, &json!([{"name": "pin", "type": "PASSWORD"}]));
-        let shown = settings.shown.iter().filter(|(_, value)| *value != HIDDEN).map(|(name, _)| name);
+        let settings = secrets(&config, &json!([{"name": "pin", "type": "PASSWORD"}]));
+        let shown = settings.shown().iter().filter(|(_, value)| *value != HIDDEN).map(|(name, _)| name);
         assert_eq!(shown.collect::<Vec<_>>(), ["key.converter", "site"]);
         assert_eq!(
             settings.redact("postgres://scott:tiger@db/shop refused 4711"),

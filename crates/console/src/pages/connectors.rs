@@ -9,7 +9,7 @@ use reqwest::Method;
 use serde_json::Value;
 
 use super::done;
-use crate::connect::{Connect, Settings, items, text};
+use crate::connect::{Connect, Secrets, items, text};
 use crate::http::Visit;
 use crate::limits::SHOWN_BYTES_MAX;
 use crate::problem::{Problem, Result};
@@ -57,7 +57,8 @@ pub(super) async fn show(visit: &Visit, name: &str) -> Result<Page> {
         nothing,
         |task| cells![format!("Task {}", task["id"]), state(text(&task["state"])), text(&task["worker_id"])],
     );
-    let rows = settings.shown.iter().map(|(name, value)| cells![name, html! { code { (cut(value, 4000)) } }]);
+    let rows =
+        settings.shown().iter().map(|(name, value)| cells![name, html! { code { (cut(value, 4000)) } }]);
     let content = html! {
         (facts(&[
             ("State", &overall_state(&status)),
@@ -113,17 +114,22 @@ fn tasks_in(state: &str, status: &Value) -> usize {
     items(&status["tasks"]).iter().filter(|task| task["state"] == state).count()
 }
 
-fn errors(status: &Value, settings: &Settings) -> Markup {
+fn errors(status: &Value, settings: &Secrets) -> Markup {
     let failed = [&status["connector"]]
         .into_iter()
         .chain(items(&status["tasks"]))
         .filter(|it| it["trace"].is_string());
+    let parts = [&status["connector"]].into_iter().chain(items(&status["tasks"]));
+    let warnings = parts.flat_map(|part| items(&part["warnings"]));
     html! {
         @for part in failed.take(ERRORS_SHOWN_MAX) {
             section {
                 h2 { "Error of " @if part["id"].is_null() { "the connector" } @else { "task " (part["id"]) } }
                 pre.notice.bad { (cut(&settings.redact(text(&part["trace"])), SHOWN_BYTES_MAX)) }
             }
+        }
+        @for warning in warnings.take(ERRORS_SHOWN_MAX) {
+            p.notice { (cut(&settings.redact(text(warning)), SHOWN_BYTES_MAX)) }
         }
     }
 }

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::api::{Api, Named, cell, check_name, items};
 use crate::arguments::key_value;
-use crate::failure::Failure;
+use crate::failure::{Failure, note};
 use crate::output::Output;
 
 #[derive(Args, Debug)]
@@ -47,6 +47,9 @@ impl Described {
                 let problem =
                     |error| format!("connector {name}, setting {}: {}", cell(&value["name"]), cell(error));
                 problems.extend(items(&value["errors"]).iter().map(problem));
+                for warning in items(&value["warnings"]) {
+                    note(&format!("warning: connector {name}: {}", cell(warning)));
+                }
             }
         }
         if problems.is_empty() { Ok(connectors) } else { Err(Failure::new(problems.join("\nklamm: "))) }

@@ -1,6 +1,7 @@
 //! `klamm connect list`, `describe` and `plugins`.
 
 use clap::Args;
+use klamm_connect::config::Secrets;
 use serde_json::{Value, json};
 
 use super::api::{Api, cell, items};
@@ -36,7 +37,10 @@ impl List {
             let running =
                 format!("{}/{}", tasks.iter().filter(|task| task["state"] == "RUNNING").count(), tasks.len());
             let worst = jobs(&status).find(|job| job["state"] == "FAILED").unwrap_or(&status["connector"]);
-            let problem = jobs(&status).find_map(problem).unwrap_or_default();
+            let problem = jobs(&status)
+                .find_map(problem)
+                .or_else(|| jobs(&status).find_map(warnings))
+                .unwrap_or_default();
             table.row([
                 cell(&status["name"]),
                 cell(&status["type"]),
@@ -75,10 +79,12 @@ impl Describe {
             return output
                 .json(&json!({ "name": name, "config": config, "status": status, "topics": topics }));
         }
+        let secrets = self.secrets(&config).await;
         let mut table = Table::new(&["PART", "STATE", "WORKER", "PROBLEM"]);
         for job in jobs(&status) {
             let part = job.get("id").map_or("connector".to_owned(), |id| format!("task {id}"));
-            table.row([part, cell(&job["state"]), cell(&job["worker_id"]), problem(job).unwrap_or_default()]);
+            let problem = problem(job).or_else(|| warnings(job)).unwrap_or_default();
+            table.row([part, cell(&job["state"]), cell(&job["worker_id"]), secrets.redact(&problem)]);
         }
         output.line(table.render())?;
         if !items(topics).is_empty() {
@@ -87,22 +93,22 @@ impl Describe {
                 items(topics).iter().map(cell).collect::<Vec<_>>().join(", ")
             ))?;
         }
-        output.bytes(self.settings(&config).await.render().as_bytes())
+        let mut table = Table::new(&["SETTING", "VALUE"]);
+        secrets.shown().iter().for_each(|(name, value)| table.row([name.clone(), value.clone()]));
+        output.bytes(table.render().as_bytes())
     }
 
-    async fn settings(&self, config: &Value) -> Table {
+    async fn secrets(&self, config: &Value) -> Secrets {
         let defined = self
             .api
             .get(&["connector-plugins", &cell(&config["connector.class"]), "config"])
             .await
             .unwrap_or_default();
-        let mut table = Table::new(&["SETTING", "VALUE"]);
-        for (name, value) in config.as_object().into_iter().flatten() {
-            let is_secret = ["password", "jaas.config"].iter().any(|word| name.contains(word))
-                || items(&defined).iter().any(|it| it["name"] == *name && it["type"] == "PASSWORD");
-            table.row([name.clone(), if is_secret { "[hidden]".to_owned() } else { cell(value) }]);
-        }
-        table
+        let settings =
+            config.as_object().into_iter().flatten().map(|(name, value)| (name.clone(), cell(value)));
+        Secrets::of(&settings.collect(), |name| {
+            items(&defined).iter().any(|it| it["name"] == name && it["type"] == "PASSWORD")
+        })
     }
 }
 
@@ -164,6 +170,10 @@ fn unassigned(name: &str) -> Value {
 
 fn jobs(status: &Value) -> impl Iterator<Item = &Value> {
     [&status["connector"]].into_iter().chain(items(&status["tasks"]))
+}
+
+fn warnings(job: &Value) -> Option<String> {
+    Some(job["warnings"].as_array()?.iter().map(cell).collect::<Vec<_>>().join(". "))
 }
 
 /// Returns a trace's messages in one line, without class names and Java's frames.
