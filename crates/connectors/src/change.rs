@@ -5,6 +5,9 @@ use klamm_connect_api::{Error, Record};
 
 use crate::types;
 
+/// Debezium's stand-in for a large value that an update did not change, and that is not in the log.
+pub(crate) const UNAVAILABLE: &str = "__debezium_unavailable_value";
+
 pub(crate) enum Change<'r> {
     Put(Typed<'r>),
     /// A tombstone or a delete event.
@@ -93,6 +96,18 @@ impl<'r> Typed<'r> {
                 Value::Array(items.iter().map(|item| self.item(item).readable()).collect())
             }
             (value, _) => types::time_text(schema, value).map_or_else(|| value.clone(), Value::String),
+        }
+    }
+
+    /// Whether the value is [`UNAVAILABLE`] in the form of its type. A sink keeps the value that it has.
+    pub(crate) fn is_unchanged(self) -> bool {
+        match self.value {
+            Value::Array(items) if items.len() == 1 => self.item(&items[0]).is_unchanged(),
+            Value::Array(items) => {
+                items.iter().map(Value::as_f64).eq(UNAVAILABLE.bytes().map(|it| Some(it.into())))
+            }
+            Value::String(text) => text.trim_matches('"') == UNAVAILABLE,
+            value => value.as_bytes() == Some(UNAVAILABLE.as_bytes()),
         }
     }
 

@@ -21,3 +21,5 @@ pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
 pub(crate) const MERGED_FIELDS_MAX: usize = 1000;
 /// The silence after which TCP probes a peer, so that a snapshot does not wait for hours on a dead server.
 pub(crate) const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
+/// Dropped tables that change capture remembers, to notice when one is made again.
+pub(crate) const DROPPED_TABLES_MAX: usize = 1000;

@@ -1,19 +1,12 @@
-//! Queries of PostgreSQL's catalog, and the upkeep of the publication.
+//! Queries of PostgreSQL's catalog.
 
-use klamm_connect_api::{Context, Error};
+use klamm_connect_api::Error;
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
 use super::Capture;
 use super::connection::Connection;
+use super::identity::{Slot, System};
 use super::pgoutput::{Column, Relation, Row, malformed};
-
-/// Users' tables, and whether each has a replica identity.
-const TABLES: &str = "
-    SELECT nspname, relname, relreplident = 'f' OR EXISTS (
-        SELECT FROM pg_index WHERE indrelid = c.oid AND indimmediate
-        AND (indisreplident OR indisprimary AND relreplident = 'd'))
-    FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
-    WHERE relkind IN ('r', 'p') AND relpersistence = 'p' AND NOT relispartition AND c.oid >= 16384";
 
 /// A table of the publication.
 pub(super) struct Published {
@@ -28,42 +21,30 @@ pub(super) fn qualified(schema: &str, table: &str) -> String {
     format!("{}.{}", escape_identifier(schema), escape_identifier(table))
 }
 
-/// Makes sure that the publication exists. It must be older than the slot.
-pub(super) async fn prepare_publication(connection: &mut Connection, capture: &Capture) -> Result<(), Error> {
-    let name = escape_identifier(&capture.publication);
-    let known = published_rows(connection, capture).await?;
-    let tables = if capture.manages_publication { connection.query(TABLES).await? } else { Vec::new() };
-    let mut missing = included(tables, capture)?;
-    missing.retain(|row| known.iter().all(|known| known.0.get(..2) != row.0.get(..2)));
-    if let Some(row) = missing.iter().find(|row| row.text(2) != "t") {
-        return Err(Error::new(format!(
-            "the table {} has no primary key, so PostgreSQL would refuse its updates once it is published; add a key, \
-             set REPLICA IDENTITY FULL, or name it in table.exclude.list",
-            qualified(row.text(0), row.text(1))
-        )));
-    }
-    if missing.is_empty() {
-        let nothing = format!(
-            "there is no table to capture; check table.include.list, as in public.orders, and the publication {name}"
-        );
-        return if known.is_empty() { Err(Error::new(nothing)) } else { Ok(()) };
-    }
-    let tables = missing
-        .iter()
-        .map(|row| format!("ONLY {}", qualified(row.text(0), row.text(1))))
-        .collect::<Vec<_>>()
-        .join(", ");
-    let found = connection
-        .query(&format!(
-            "SELECT FROM pg_publication WHERE pubname = {}",
-            escape_literal(&capture.publication)
-        ))
-        .await?;
-    let statement = match found.is_empty() {
-        true => format!("CREATE PUBLICATION {name} FOR TABLE {tables} WITH (publish_via_partition_root)"),
-        false => format!("ALTER PUBLICATION {name} ADD TABLE {tables}"),
+pub(super) async fn system(connection: &mut Connection) -> Result<System, Error> {
+    let parse = |row: Row| {
+        let (high, low) = row.text(2).split_once('/')?;
+        let end_lsn = i64::from_str_radix(&format!("{high}{low:0>8}"), 16).ok()?;
+        Some(System { id: row.text(0).to_owned(), timeline: row.text(1).parse().ok()?, end_lsn })
     };
-    connection.query(&statement).await.map(drop).context(format!("could not run {statement}"))
+    connection.query("IDENTIFY_SYSTEM").await?.pop().and_then(parse).ok_or_else(|| malformed(()))
+}
+
+/// `None` if there is no such slot. All databases of a server share the names of slots.
+pub(super) async fn slot(connection: &mut Connection, name: &str) -> Result<Option<Slot>, Error> {
+    let query = format!(
+        "SELECT confirmed_flush_lsn - '0/0', wal_status, database = current_database()
+         FROM pg_replication_slots WHERE slot_name = '{name}'"
+    );
+    let Some(row) = connection.query(&query).await?.pop() else { return Ok(None) };
+    match row.text(0).parse() {
+        Ok(confirmed_lsn) if row.text(2) == "t" => {
+            Ok(Some(Slot { confirmed_lsn, is_invalid: row.text(1) == "lost" }))
+        }
+        _ => Err(Error::new(format!(
+            "the replication slot {name} is still being created, or is no logical slot of this database; check slot.name"
+        ))),
+    }
 }
 
 /// Row filters and column lists are read through JSON, because servers before version 15 lack these columns.
@@ -78,7 +59,7 @@ async fn published_rows(connection: &mut Connection, capture: &Capture) -> Resul
 }
 
 /// Returns the rows of captured tables. A row begins with the schema and the table.
-fn included(rows: Vec<Row>, capture: &Capture) -> Result<Vec<Row>, Error> {
+pub(super) fn included(rows: Vec<Row>, capture: &Capture) -> Result<Vec<Row>, Error> {
     let kept = |row: Row| capture.includes(row.text(0), row.text(1)).map(|is_in| is_in.then_some(row));
     rows.into_iter().filter_map(|row| kept(row).transpose()).collect()
 }

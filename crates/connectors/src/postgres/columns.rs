@@ -4,10 +4,8 @@ use klamm_connect_api::data::{Schema, Value};
 
 use super::Capture;
 use super::pgoutput::Column;
+use crate::change::UNAVAILABLE;
 use crate::types::Kind;
-
-/// Debezium's stand-in for a value that is not in the log.
-const UNAVAILABLE: &str = "__debezium_unavailable_value";
 
 /// The ids of a type and of its array.
 const TYPES: [(u32, u32, Kind); 18] = [
@@ -67,8 +65,18 @@ impl ColumnType {
         }
     }
 
+    /// An array of numbers spells the placeholder. Other arrays without room for text are empty.
     pub(super) fn placeholder(self) -> Value {
+        let numbers = |item: fn(u8) -> Value| Value::Array(UNAVAILABLE.bytes().map(item).collect());
         match self.kind {
+            Kind::Int16 if self.is_array => numbers(|byte| Value::Int16(byte.into())),
+            Kind::Int32 if self.is_array => numbers(|byte| Value::Int32(byte.into())),
+            Kind::Int64 if self.is_array => numbers(|byte| Value::Int64(byte.into())),
+            Kind::Float32 if self.is_array => numbers(|byte| Value::Float32(byte.into())),
+            Kind::Float64 if self.is_array => numbers(|byte| Value::Float64(byte.into())),
+            Kind::Text | Kind::Json | Kind::Bytes if self.is_array => {
+                Value::Array(vec![Self { is_array: false, ..self }.placeholder()])
+            }
             _ if self.is_array => Value::Array(Vec::new()),
             Kind::Text => UNAVAILABLE.into(),
             Kind::Json => format!("\"{UNAVAILABLE}\"").into(),

@@ -21,6 +21,8 @@ const MESSAGE_BYTES_MAX: usize = 1 << 30;
 
 /// The class of errors about a missing table or column.
 pub(super) const UNDEFINED: &str = "java.sql.SQLSyntaxErrorException";
+/// The class of errors with which the server ends a session or refuses a new one, as at a shutdown.
+pub(super) const SHUTTING_DOWN: &str = "java.sql.SQLTransientConnectionException";
 
 /// Fixes the text of values, and keeps limits and row policies from cutting a snapshot short.
 const SESSION: [(&str, &str); 10] = [
@@ -187,6 +189,15 @@ impl Connection {
         }
     }
 
+    /// Waits until an idle connection is ended. Cancelling it loses nothing.
+    pub(super) async fn ended(&mut self) -> Error {
+        loop {
+            if let Err(error) = self.receive().await {
+                return error;
+            }
+        }
+    }
+
     pub(super) async fn send_copy(&mut self, data: &[u8]) -> Result<(), Error> {
         frontend::CopyData::new(data)?.write(&mut self.output);
         self.flush().await
@@ -225,6 +236,10 @@ fn server_error(body: &[u8]) -> Error {
         .filter_map(|field| field.strip_prefix(['M', 'D', 'H']))
         .collect::<Vec<_>>()
         .join("; ");
-    let is_undefined = text.split('\0').any(|field| matches!(field, "C42P01" | "C42703"));
-    Error::of_class(if is_undefined { UNDEFINED } else { "java.sql.SQLException" }, message)
+    let class = match text.split('\0').find_map(|field| field.strip_prefix('C')) {
+        Some("42P01" | "42703") => UNDEFINED,
+        Some("57P01" | "57P03") => SHUTTING_DOWN,
+        _ => "java.sql.SQLException",
+    };
+    Error::of_class(class, message)
 }

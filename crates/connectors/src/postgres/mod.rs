@@ -1,28 +1,38 @@
 //! Change capture for PostgreSQL: a snapshot, then logical replication with `pgoutput`, in Debezium's
 //! envelope.
 //!
-//! Three rules keep a change from being lost or repeated:
+//! Four rules keep a change from being lost or repeated:
 //!
 //! - The slot is created before the snapshot and never dropped, so it holds every change that a snapshot did
 //!   not see.
 //! - Each record's source offset names that very record, and a restart skips everything up to it.
-//! - The slot advances only past transactions whose offsets the worker has stored.
+//! - The slot advances only to positions that the worker has stored (`checkpoints.rs`).
+//! - The offsets name their server, slot, publication and tables. If one of these is no longer the same, the task
+//!   halts (`identity.rs`).
 
 mod catalog;
+mod checkpoints;
 mod columns;
 mod connection;
+mod filter;
+mod identity;
 mod pgoutput;
+mod publication;
 mod snapshot;
 mod stream;
 mod table;
 mod toast;
+mod watch;
 
-use klamm_connect_api::config::{Config, ConfigDef, Pattern, Setting};
+use klamm_connect_api::config::{Config, ConfigDef, Setting};
 use klamm_connect_api::data::Map;
-use klamm_connect_api::{Context, Error, Outbox, Reader, SourceTaskContext};
+use klamm_connect_api::{Error, Outbox, Reader, SourceRecord, SourceTaskContext, Warnings};
 
 use self::connection::{Connection, Server};
+use self::filter::Filter;
+use self::identity::{Identity, Name, Slot};
 use self::stream::{Position, Stream};
+use crate::names::topic_name;
 
 pub(crate) struct Capture {
     server: Server,
@@ -30,14 +40,17 @@ pub(crate) struct Capture {
     slot: String,
     publication: String,
     manages_publication: bool,
-    included: Vec<Pattern>,
-    excluded: Vec<Pattern>,
-    excluded_columns: Vec<Pattern>,
+    schemas: Filter,
+    tables: Filter,
+    columns: Filter,
     takes_snapshot: bool,
     sends_tombstones: bool,
     skipped_operations: Vec<String>,
     decimal_mode: String,
     has_text_arrays: bool,
+    /// A value that its schema cannot express becomes null.
+    tolerates_values: bool,
+    warnings: Warnings,
 }
 
 impl Reader for Capture {
@@ -47,17 +60,9 @@ impl Reader for Capture {
         };
         Server::config()
             .define(Setting::string("topic.prefix").non_empty().doc("Topics are named PREFIX.SCHEMA.TABLE."))
-            .define(
-                Setting::list("table.include.list")
-                    .default("")
-                    .doc("Patterns for SCHEMA.TABLE; all tables if empty."),
-            )
-            .define(Setting::list("table.exclude.list").default("").doc("Patterns for tables to leave out."))
-            .define(
-                Setting::list("column.exclude.list")
-                    .default("")
-                    .doc("Patterns for SCHEMA.TABLE.COLUMN to leave out."),
-            )
+            .and(Filter::config("schema", "SCHEMA"))
+            .and(Filter::config("table", "SCHEMA.TABLE"))
+            .and(Filter::config("column", "SCHEMA.TABLE.COLUMN"))
             .define(
                 Setting::string("slot.name").optional().doc("klamm_ and the connector's name, unless set."),
             )
@@ -101,41 +106,51 @@ impl Reader for Capture {
                 "slot.name must have 1 to 63 lower-case letters, digits or underscores, unlike {slot}"
             )));
         }
-        let patterns = |name: &str| {
-            // Case and `\w` go by Unicode, so that a name with an accent is not left out, or left in, unnoticed.
-            let compile = |pattern: &String| Pattern::new(&format!("(?iU){pattern}"));
-            let compiled: Result<Vec<_>, _> = config.get::<Vec<String>>(name)?.iter().map(compile).collect();
-            compiled.context(format!("{name} has an invalid regular expression"))
-        };
         Ok(Self {
             server: Server::new(config)?,
             prefix: config.get("topic.prefix")?,
             publication: config.get::<Option<String>>("publication.name")?.unwrap_or_else(|| slot.clone()),
             slot,
             manages_publication: config.get::<String>("publication.autocreate.mode")? == "filtered",
-            included: patterns("table.include.list")?,
-            excluded: patterns("table.exclude.list")?,
-            excluded_columns: patterns("column.exclude.list")?,
+            schemas: Filter::new(config, "schema")?,
+            tables: Filter::new(config, "table")?,
+            columns: Filter::new(config, "column")?,
             takes_snapshot: config.get::<String>("snapshot.mode")? == "initial",
             sends_tombstones: config.get("tombstones.on.delete")?,
             skipped_operations: config.get("skipped.operations")?,
             decimal_mode: config.get("decimal.handling.mode")?,
             has_text_arrays: config.get::<String>("array.handling.mode")? == "string",
+            tolerates_values: config.get::<Option<String>>("errors.tolerance")?.as_deref() == Some("all"),
+            warnings: Warnings::default(),
         })
     }
 
-    async fn run(self, context: SourceTaskContext, mut outbox: Outbox) -> Result<(), Error> {
-        let offset = context.offset(&self.partition()).await?;
-        let position = offset.as_ref().and_then(Position::from_offset);
+    async fn run(mut self, context: SourceTaskContext, mut outbox: Outbox) -> Result<(), Error> {
+        self.warnings = context.warnings().clone();
         let mut connection = Connection::open(&self.server, true).await?;
-        catalog::prepare_publication(&mut connection, &self).await?;
-        let slot_lsn = self.begin(&mut connection, offset.is_some()).await?;
+        // The slot is read before the offsets, or a predecessor's last confirmation could look like a stranger's.
+        let slot = catalog::slot(&mut connection, &self.slot).await?;
+        let offset = context.offset(&self.partition()).await?;
+        let stored = context.offset(&self.identity_partition()).await?;
+        let identity =
+            self.identify(&mut connection, slot.as_ref(), offset.as_ref(), stored.as_ref()).await?;
+        let slot_lsn = self.begin(&mut connection, slot).await?;
+        let identity = Identity { confirmed_lsn: identity.confirmed_lsn.max(slot_lsn), ..identity };
+        // An unchanged identity is not written, since a predecessor may still have the slot and a newer position.
+        if stored.as_ref().and_then(Identity::from_offset).as_ref() != Some(&identity) {
+            outbox.send(vec![self.identity_record(&identity)]).await?;
+        }
+        let position = offset.as_ref().and_then(Position::from_offset);
+        let offset = offset.unwrap_or_default();
         if self.takes_snapshot && position.is_none() {
-            snapshot::take(&self, &mut connection, slot_lsn, &offset.unwrap_or_default(), &mut outbox)
-                .await?;
+            snapshot::take(&self, &mut connection, slot_lsn, &offset, &mut outbox).await?;
         }
         connection.query("COMMIT").await?;
-        Stream::new(&self, connection, outbox, position.unwrap_or_default(), slot_lsn).run().await
+        let identity = tokio::sync::watch::Sender::new(identity);
+        tokio::select! {
+            ended = Stream::new(&self, connection, outbox, &offset, slot_lsn, &identity).run() => ended,
+            error = watch::run(&self, &identity) => Err(error),
+        }
     }
 }
 
@@ -144,36 +159,101 @@ impl Capture {
         Map::from([("server", self.prefix.as_str().into())])
     }
 
+    fn identity_partition(&self) -> Map {
+        Map::from([("server", self.prefix.as_str().into()), ("part", "identity".into())])
+    }
+
+    fn identity_record(&self, identity: &Identity) -> SourceRecord {
+        SourceRecord::offset_only(self.identity_partition(), identity.to_offset())
+    }
+
     fn includes(&self, schema: &str, table: &str) -> Result<bool, Error> {
-        let name = format!("{schema}.{table}");
-        let is_included = self.included.is_empty() || Pattern::any_matches(&self.included, &name)?;
-        Ok(is_included && !Pattern::any_matches(&self.excluded, &name)?)
+        Ok(self.schemas.includes(schema)? && self.tables.includes(&format!("{schema}.{table}"))?)
+    }
+
+    /// A table stays in the identity unless the settings are known to leave it out.
+    fn may_include(&self, (schema, table): &Name) -> bool {
+        self.includes(schema, table).unwrap_or(true)
+    }
+
+    fn includes_column(&self, schema: &str, table: &str, column: &str) -> Result<bool, Error> {
+        self.columns.includes(&format!("{schema}.{table}.{column}"))
+    }
+
+    fn topic(&self, schema: &str, table: &str) -> String {
+        topic_name(&format!("{}.{schema}.{table}", self.prefix))
+    }
+
+    /// Returns the error for changes that are, or would be, missing from the topics.
+    fn halt(&self, reason: &str) -> Error {
+        Error::halt(format!(
+            "{reason}. To begin again with a new snapshot: stop the connector, drop the slot {} if it exists and no other \
+             connector uses it, reset the connector's offsets, and resume it",
+            self.slot
+        ))
+    }
+
+    /// Checks the server against the stored offsets, prepares the publication, and returns the present identity.
+    async fn identify(
+        &self,
+        connection: &mut Connection,
+        slot: Option<&Slot>,
+        offset: Option<&Map>,
+        stored: Option<&Map>,
+    ) -> Result<Identity, Error> {
+        let halt = |reason: String| self.halt(&reason);
+        let read = |stored| {
+            Identity::from_offset(stored).ok_or_else(|| self.halt("the stored identity is malformed"))
+        };
+        let stored = stored.map(read).transpose()?;
+        let system = catalog::system(connection).await?;
+        let publication = publication::read(connection, self).await?;
+        let is_new = offset.is_none() && stored.is_none();
+        if !is_new {
+            let commit_lsn = offset.and_then(Position::from_offset).unwrap_or_default().commit_lsn;
+            identity::check_log(&self.slot, commit_lsn, &system, slot, &publication).map_err(halt)?;
+        } else if slot.is_some_and(|slot| slot.is_invalid) {
+            return Err(Error::new(format!("{}; drop it", identity::invalid_slot(&self.slot))));
+        } else if slot.is_some() && publication.id.is_none() {
+            return Err(Error::new(format!(
+                "the replication slot {} exists and the publication {} does not, though it must be the older; check \
+                 slot.name and publication.name, or drop the slot",
+                self.slot, self.publication
+            )));
+        }
+        if let Some((stored, slot)) = stored.as_ref().zip(slot) {
+            stored.check_server(&system, &self.slot, slot.confirmed_lsn).map_err(halt)?;
+            stored.check_publication(&publication).map_err(halt)?;
+        }
+        publication::prepare(connection, self, &publication, is_new).await?;
+        let publication = publication::read(connection, self).await?;
+        let (confirmed_lsn, tables) = stored.map(|it| (it.confirmed_lsn, it.tables)).unwrap_or_default();
+        let mut identity = Identity {
+            system: system.id,
+            timeline: system.timeline,
+            slot: self.slot.clone(),
+            confirmed_lsn,
+            publication_id: publication
+                .id
+                .ok_or_else(|| Error::new("the publication was dropped just now"))?,
+            tables,
+        };
+        identity.adopt_tables(&publication, |name| self.may_include(name));
+        Ok(identity)
     }
 
     /// Begins the snapshot's transaction and returns the slot's position. A new slot starts exactly at that
     /// snapshot.
-    async fn begin(&self, connection: &mut Connection, has_offset: bool) -> Result<i64, Error> {
-        let slot = &self.slot;
-        let query = format!(
-            "SELECT confirmed_flush_lsn - '0/0' FROM pg_replication_slots WHERE slot_name = '{slot}'"
-        );
-        let mut found = connection.query(&query).await?;
-        if found.is_empty() && has_offset {
-            return Err(Error::new(format!(
-                "the replication slot {slot} is gone, and with it the changes after the stored offset; reset the \
-                 connector's offsets to take a new snapshot"
-            )));
-        }
+    async fn begin(&self, connection: &mut Connection, mut slot: Option<Slot>) -> Result<i64, Error> {
+        let name = &self.slot;
         connection.query("BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ").await?;
-        if found.is_empty() {
+        if slot.is_none() {
             connection
-                .query(&format!("CREATE_REPLICATION_SLOT \"{slot}\" LOGICAL pgoutput USE_SNAPSHOT"))
+                .query(&format!("CREATE_REPLICATION_SLOT \"{name}\" LOGICAL pgoutput USE_SNAPSHOT"))
                 .await?;
-            found = connection.query(&query).await?;
+            slot = catalog::slot(connection, name).await?;
         }
-        let lsn = found.first().and_then(|row| row.text(0).parse().ok());
-        lsn.ok_or_else(|| {
-            Error::new(format!("the replication slot {slot} is still being created, or is no logical slot"))
-        })
+        let gone = || Error::new(format!("the replication slot {name} was dropped just now"));
+        slot.map(|slot| slot.confirmed_lsn).ok_or_else(gone)
     }
 }

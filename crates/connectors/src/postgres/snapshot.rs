@@ -11,6 +11,7 @@ use postgres_protocol::escape::{escape_identifier, escape_literal};
 use super::Capture;
 use super::catalog::{self, Published, qualified};
 use super::connection::Connection;
+use super::pgoutput::Relation;
 use super::stream::Position;
 use super::table::{Origin, Table};
 use crate::limits::{BATCH_BYTES, BATCH_RECORDS};
@@ -59,7 +60,19 @@ struct Snapshot<'s> {
 }
 
 impl Snapshot<'_> {
-    async fn read(&mut self, published: Published, name: &str, last_key: Vec<String>) -> Result<(), Error> {
+    async fn read(
+        &mut self,
+        mut published: Published,
+        name: &str,
+        last_key: Vec<String>,
+    ) -> Result<(), Error> {
+        // The role may lack the right to read the columns that are left out.
+        let Relation { schema, name: table, columns, .. } = &mut published.relation;
+        for column in std::mem::take(columns) {
+            if column.is_key || self.capture.includes_column(schema, table, &column.name)? {
+                columns.push(column);
+            }
+        }
         self.connection.start(&select(&published, &last_key)).await?;
         let width = published.relation.columns.len();
         let table = Table::new(published.relation, self.capture)?;

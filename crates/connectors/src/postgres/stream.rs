@@ -1,13 +1,16 @@
 //! Follows the replication stream, and tells PostgreSQL which part of its log it may drop.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use klamm_connect_api::data::{Map, Value};
 use klamm_connect_api::{Error, Outbox, SourceRecord};
 use postgres_protocol::escape::escape_identifier;
+use tokio::sync::watch::Sender;
 
+use super::checkpoints::{Checkpoints, Commit, Diverged};
 use super::connection::Connection;
+use super::identity::Identity;
 use super::pgoutput::{Message, Relation, Row, Transaction, malformed, status_update};
 use super::table::{Origin, Table};
 use super::toast::Lookup;
@@ -16,12 +19,13 @@ use crate::limits::{BATCH_RECORDS, EVENT_BATCH_BYTES, REQUEST_TIMEOUT};
 
 /// Status updates also keep the connection alive while the task is paused.
 const STATUS_INTERVAL: Duration = Duration::from_secs(1);
-const CHECKPOINTS_MAX: usize = 10_000;
+/// An announcement writes the whole identity, so it is rarer.
+const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A record's place in the stream. Transactions arrive in commit order, and their changes in log order.
 #[derive(Clone, Copy, Default, PartialEq, PartialOrd)]
 pub(super) struct Position {
-    commit_lsn: i64,
+    pub(super) commit_lsn: i64,
     lsn: i64,
     /// Counts the records of one log entry: `COPY` puts many rows into one, and a delete has a tombstone.
     sequence: i64,
@@ -60,9 +64,8 @@ pub(super) struct Stream<'c> {
     position: Position,
     batch: Vec<SourceRecord>,
     batch_bytes: usize,
-    /// Once so many records are stored, the slot may advance to this position.
-    checkpoints: VecDeque<(u64, i64)>,
-    stored_lsn: i64,
+    checkpoints: Checkpoints,
+    identity: &'c Sender<Identity>,
 }
 
 impl<'c> Stream<'c> {
@@ -70,9 +73,13 @@ impl<'c> Stream<'c> {
         capture: &'c Capture,
         connection: Connection,
         outbox: Outbox,
-        resumed: Position,
+        offset: &Map,
         slot_lsn: i64,
+        identity: &'c Sender<Identity>,
     ) -> Self {
+        let resumed = Position::from_offset(offset).unwrap_or_default();
+        let time_us = offset.get("ts_us").and_then(Value::as_i64);
+        let delivered = time_us.map(|time_us| Commit { lsn: resumed.commit_lsn, time_us });
         Self {
             capture,
             connection,
@@ -84,14 +91,15 @@ impl<'c> Stream<'c> {
             position: Position::default(),
             batch: Vec::new(),
             batch_bytes: 0,
-            checkpoints: VecDeque::new(),
-            stored_lsn: slot_lsn,
+            checkpoints: Checkpoints::new(slot_lsn, delivered),
+            identity,
         }
     }
 
     pub(super) async fn run(mut self) -> Result<(), Error> {
         self.start().await?;
         let (mut ticks, mut active) = (tokio::time::interval(STATUS_INTERVAL), Instant::now());
+        let mut announcements = tokio::time::interval(ANNOUNCE_INTERVAL);
         loop {
             let has_room = self.batch.len() < BATCH_RECORDS && self.batch_bytes < EVENT_BATCH_BYTES;
             tokio::select! {
@@ -101,6 +109,10 @@ impl<'c> Stream<'c> {
                         return Err(Error::new("PostgreSQL has not answered for five minutes"));
                     }
                     self.report(has_room).await?;
+                    continue;
+                }
+                _ = announcements.tick() => {
+                    self.announce();
                     continue;
                 }
                 bytes = self.connection.receive_copy(), if has_room => self.handle(Message::parse(bytes?)?).await?,
@@ -115,13 +127,6 @@ impl<'c> Stream<'c> {
 
     async fn start(&mut self) -> Result<(), Error> {
         let (slot, lsn) = (&self.capture.slot, self.resumed.commit_lsn);
-        // PostgreSQL would silently skip all changes up to a position that it has not reached.
-        let end = self.connection.query("IDENTIFY_SYSTEM").await?;
-        if end.first().and_then(|row| parse_lsn(row.text(2))).is_some_and(|end| end < lsn) {
-            return Err(Error::new(
-                "the stored offset lies beyond the end of PostgreSQL's log, as after a restore; reset the connector's offsets",
-            ));
-        }
         let publication = escape_identifier(&self.capture.publication).replace('\'', "''");
         let start = format!("{:X}/{:X}", lsn >> 32, lsn as u32);
         let options = format!("proto_version '1', publication_names '{publication}'");
@@ -134,18 +139,21 @@ impl<'c> Stream<'c> {
     async fn handle(&mut self, message: Message) -> Result<(), Error> {
         match message {
             Message::Keepalive { lsn, wants_reply } => {
-                // Without this, the slot of quiet tables would keep the log of all others.
-                if self.transaction.is_none() {
-                    self.checkpoint(lsn);
-                }
+                self.checkpoints.on_keepalive(lsn).map_err(|Diverged| self.diverged())?;
                 if wants_reply {
-                    self.report(false).await?;
+                    // A server that shuts down asks until all is flushed. A client that names no flushed position
+                    // need only have received it, and the slot stays where it is.
+                    self.connection.send_copy(&status_update(lsn, 0, false)).await?;
                 }
             }
-            Message::Begin(transaction) => self.transaction = Some(transaction),
+            Message::Begin(transaction) => {
+                let commit = Commit { lsn: transaction.commit_lsn, time_us: transaction.time_us };
+                self.checkpoints.on_begin(commit).map_err(|Diverged| self.diverged())?;
+                self.transaction = Some(transaction);
+            }
             Message::Commit { end_lsn } => {
                 self.transaction = None;
-                self.checkpoint(end_lsn);
+                self.checkpoints.on_commit(end_lsn);
             }
             Message::Relation(relation) => self.define(relation).await?,
             Message::Change { op, lsn, table, old, new } if !self.skips(op) => {
@@ -185,10 +193,11 @@ impl<'c> Stream<'c> {
             self.transaction.zip(self.tables.get(&table)).ok_or_else(|| malformed(()))?;
         let Some(table) = table else { return Ok(()) };
         if let Some(new) = &mut new {
+            table.skip_unwanted(new);
             self.lookup.complete(&table.relation, transaction.id, old.as_ref(), new).await?;
         }
         for record in table.change(old.as_ref(), new.as_ref(), op == "u", origin(transaction, lsn))? {
-            self.push(record, transaction.commit_lsn, lsn);
+            self.push(record, transaction, lsn);
         }
         Ok(())
     }
@@ -203,45 +212,44 @@ impl<'c> Stream<'c> {
                 table.relation.name
             );
         } else {
-            self.push(table.event("t", None, None, origin(transaction, lsn))?, transaction.commit_lsn, lsn);
+            self.push(table.event("t", None, None, origin(transaction, lsn))?, transaction, lsn);
         }
         Ok(())
     }
 
-    fn push(&mut self, record: SourceRecord, commit_lsn: i64, lsn: i64) {
+    fn push(&mut self, record: SourceRecord, Transaction { commit_lsn, time_us, .. }: Transaction, lsn: i64) {
         let sequence = if self.position.lsn == lsn { self.position.sequence + 1 } else { 0 };
         self.position = Position { commit_lsn, lsn, sequence };
         if self.position > self.resumed {
             self.batch_bytes += record.value.value.memory_size();
-            self.batch.push(record.at(self.capture.partition(), self.position.to_offset()));
+            let mut offset = self.position.to_offset();
+            offset.insert("ts_us", time_us);
+            self.batch.push(record.at(self.capture.partition(), offset));
         }
     }
 
-    fn checkpoint(&mut self, lsn: i64) {
-        let count = self.outbox.sent() + self.batch.len() as u64;
-        self.checkpoints.pop_back_if(|(last, _)| *last == count);
-        // Dropping every other one only delays the slot.
-        if self.checkpoints.len() == CHECKPOINTS_MAX {
-            self.checkpoints = self.checkpoints.iter().copied().step_by(2).collect();
+    fn announce(&mut self) {
+        if let Some(confirmed_lsn) = self.checkpoints.announce(self.outbox.sent() + self.batch.len() as u64) {
+            let identity = Identity { confirmed_lsn, ..self.identity.borrow().clone() };
+            self.batch.push(self.capture.identity_record(&identity));
         }
-        self.checkpoints.push_back((count, lsn));
     }
 
     async fn report(&mut self, wants_reply: bool) -> Result<(), Error> {
-        let stored = self.outbox.stored();
-        while let Some((_, lsn)) = self.checkpoints.pop_front_if(|(count, _)| *count <= stored) {
-            self.stored_lsn = self.stored_lsn.max(lsn);
-        }
-        let received_lsn = self.checkpoints.back().map_or(self.stored_lsn, |(_, lsn)| *lsn);
-        self.connection.send_copy(&status_update(received_lsn, self.stored_lsn, wants_reply)).await
+        let confirmed_lsn = self.checkpoints.confirm(self.outbox.stored());
+        self.connection
+            .send_copy(&status_update(self.checkpoints.received_lsn(), confirmed_lsn, wants_reply))
+            .await
+    }
+
+    fn diverged(&self) -> Error {
+        self.capture.halt(
+            "PostgreSQL's log lacks the last transaction that was delivered, as after a restore or a fail-over to a \
+             standby that was behind",
+        )
     }
 }
 
 fn origin(transaction: Transaction, lsn: i64) -> Origin {
     Origin { lsn, time_us: transaction.time_us, transaction: Some(transaction.id) }
-}
-
-fn parse_lsn(text: &str) -> Option<i64> {
-    let (high, low) = text.split_once('/')?;
-    i64::from_str_radix(&format!("{high}{low:0>8}"), 16).ok()
 }

@@ -2,14 +2,12 @@
 
 use std::sync::{Arc, LazyLock};
 
-use klamm_config::pattern::Pattern;
 use klamm_connect_api::data::{Schema, SchemaAndValue, Struct, Value};
 use klamm_connect_api::{Error, SourceRecord};
 
 use super::Capture;
 use super::columns::ColumnType;
 use super::pgoutput::{Cell, Relation, Row, malformed};
-use crate::names::topic_name;
 
 static SOURCE: LazyLock<Schema> = LazyLock::new(|| {
     let texts = ["version", "connector", "name", "snapshot", "db", "schema", "table"];
@@ -51,8 +49,7 @@ impl<'c> Table<'c> {
     /// All columns outside of the key are optional, since the log does not say which were `NOT NULL` at the
     /// time.
     pub(super) fn new(relation: Relation, capture: &'c Capture) -> Result<Self, Error> {
-        let name = format!("{}.{}", relation.schema, relation.name);
-        let topic = topic_name(&format!("{}.{name}", capture.prefix));
+        let topic = capture.topic(&relation.schema, &relation.name);
         let named = |part| Schema::structure().named(format!("{topic}.{part}"));
         let [mut key, mut value] = [named("Key"), named("Value").optional()]
             .map(|schema| Projection { schema, columns: Vec::new() });
@@ -68,7 +65,7 @@ impl<'c> Table<'c> {
             if column.is_key {
                 key = extended(key);
             }
-            if !Pattern::any_matches(&capture.excluded_columns, &format!("{name}.{}", column.name))? {
+            if capture.includes_column(&relation.schema, &relation.name, &column.name)? {
                 value = extended(value);
             }
         }
@@ -79,6 +76,15 @@ impl<'c> Table<'c> {
             .field("op", Schema::string())
             .field("ts_ms", Schema::int64().optional());
         Ok(Self { capture, relation, topic: topic.into(), key, value, envelope })
+    }
+
+    /// Keeps large values that no event will have from being looked up. The role may lack the right to read them.
+    pub(super) fn skip_unwanted(&self, row: &mut Row) {
+        for (index, cell) in row.0.iter_mut().enumerate().filter(|(_, cell)| **cell == Cell::Unchanged) {
+            if self.key.columns.iter().chain(&self.value.columns).all(|(wanted, _)| *wanted != index) {
+                *cell = Cell::Null;
+            }
+        }
     }
 
     /// Returns the records of a change. A new key is a delete and a create, so that compaction drops the old
@@ -152,15 +158,27 @@ impl<'c> Table<'c> {
             match row.0.get(index).ok_or_else(|| malformed(()))? {
                 Cell::Null => Ok(Value::Null),
                 Cell::Unchanged => Ok(kind.placeholder()),
-                Cell::Text(text) => kind.parse(text).map_err(|setting| {
-                    let Relation { schema, name, columns, .. } = &self.relation;
-                    Error::data(format!(
-                        "{schema}.{name}.{} holds {text:.40}, which its schema cannot express; set {setting}",
-                        columns[index].name
-                    ))
-                }),
+                Cell::Text(text) => {
+                    kind.parse(text).or_else(|setting| self.inexpressible(index, text, setting))
+                }
             }
         });
         Ok(Struct::from_values(&projection.schema, values.collect::<Result<_, _>>()?))
+    }
+
+    /// The value stays in the log even after its row is corrected, so only a setting gets the task past it.
+    fn inexpressible(&self, index: usize, text: &str, setting: &str) -> Result<Value, Error> {
+        let (Relation { schema, name, columns, .. }, capture) = (&self.relation, self.capture);
+        let (column, is_key) = (format!("{schema}.{name}.{}", columns[index].name), columns[index].is_key);
+        if capture.tolerates_values && !is_key {
+            let message =
+                format!("values of {column} that its schema cannot express were sent as null; set {setting}");
+            capture.warnings.set(&column, &message);
+            return Ok(Value::Null);
+        }
+        let instead = if is_key { "" } else { ", or errors.tolerance=all to send null instead" };
+        Err(Error::data(format!(
+            "{column} holds {text:.40}, which its schema cannot express; set {setting}{instead}"
+        )))
     }
 }

@@ -1,7 +1,8 @@
 //! Completes updates. The log leaves out large values that did not change, and a sink would overwrite them.
 //!
 //! They come from the old row if the log has it, or else from the table. The table may have a newer value or
-//! no row any more; then a later event follows, so the last event of each key is right.
+//! no row any more; then a later event follows, so the last event of each key is right. A value that cannot be
+//! found, as after its column was renamed, becomes a placeholder, which sinks take for "unchanged".
 
 use std::time::Duration;
 
@@ -11,6 +12,9 @@ use postgres_protocol::escape::{escape_identifier, escape_literal};
 use super::catalog::qualified;
 use super::connection::{Connection, Server, UNDEFINED};
 use super::pgoutput::{Cell, Relation, Row};
+
+/// A column's name, and its cell that lacks a value.
+type Gap<'r> = (&'r str, &'r mut Cell);
 
 /// A second connection, for queries while the first one streams. It is opened when it is needed.
 pub(super) struct Lookup<'s> {
@@ -45,23 +49,47 @@ impl<'s> Lookup<'s> {
                 cell.clone_from(before);
             }
         }
-        let Some(query) = select(relation, new) else { return Ok(()) };
+        let Some(condition) = condition(relation, new) else { return Ok(()) };
         self.wait_for(transaction).await?;
-        match self.connection().await?.query(&query).await {
-            Ok(rows) => {
-                let gaps = new.0.iter_mut().filter(|cell| **cell == Cell::Unchanged);
-                gaps.zip(rows.into_iter().flat_map(|row| row.0)).for_each(|(gap, found)| *gap = found);
-            }
-            Err(error) if error.class() == UNDEFINED => {
-                tracing::warn!(
-                    "an update of {} carries placeholders for large values: {error}",
-                    relation.name
-                );
-                self.connection = None;
-            }
-            Err(error) => return Err(error),
+        let mut gaps: Vec<Gap<'_>> = (relation.columns.iter().zip(&mut new.0))
+            .filter(|(_, cell)| **cell == Cell::Unchanged)
+            .map(|(column, cell)| (column.name.as_str(), cell))
+            .collect();
+        if self.fill(&qualified(&relation.schema, &relation.name), &condition, &mut gaps).await? {
+            return Ok(());
+        }
+        // The table has changed since the update. Its other columns are still there, perhaps under another name.
+        let query = format!(
+            "SELECT attrelid::regclass, attname FROM pg_attribute WHERE attrelid = {} AND attnum > 0 AND NOT attisdropped",
+            relation.id
+        );
+        let present = self.connection().await?.query(&query).await?;
+        gaps.retain(|(name, _)| present.iter().any(|row| row.text(1) == *name));
+        if let Some(row) = present.first() {
+            self.fill(row.text(0), &condition, &mut gaps).await?;
+        }
+        if new.0.contains(&Cell::Unchanged) {
+            tracing::warn!("an update of {} carries placeholders for large values", relation.name);
         }
         Ok(())
+    }
+
+    /// Returns false if the table or one of the columns does not exist.
+    async fn fill(&mut self, table: &str, condition: &str, gaps: &mut [Gap<'_>]) -> Result<bool, Error> {
+        let names: Vec<_> = gaps.iter().map(|(name, _)| escape_identifier(name)).collect();
+        let query = format!("SELECT {} FROM {table} WHERE {condition} LIMIT 1", names.join(", "));
+        match self.connection().await?.query(&query).await {
+            Ok(rows) => {
+                let found = rows.into_iter().flat_map(|row| row.0);
+                gaps.iter_mut().zip(found).for_each(|((_, gap), found)| **gap = found);
+                Ok(true)
+            }
+            Err(error) if error.class() == UNDEFINED => {
+                self.connection = None;
+                Ok(false)
+            }
+            Err(error) => Err(error),
+        }
     }
 
     /// A commit is in the log before queries see it. Its lock is released after that.
@@ -76,23 +104,15 @@ impl<'s> Lookup<'s> {
     }
 }
 
-/// Returns the query for the missing values; `None` if there are none, or no key to find the row by.
-fn select(relation: &Relation, row: &Row) -> Option<String> {
+/// Returns the condition that finds the row; `None` if no value is missing, or if there is no key.
+fn condition(relation: &Relation, row: &Row) -> Option<String> {
     if !row.0.contains(&Cell::Unchanged) {
         return None;
     }
-    let (mut missing, mut key) = (Vec::new(), Vec::new());
-    for (column, cell) in relation.columns.iter().zip(&row.0) {
-        match (cell, column.is_key) {
-            (Cell::Text(text), true) => {
-                key.push(format!("{} = {}", escape_identifier(&column.name), escape_literal(text)))
-            }
-            (_, true) => return None,
-            (Cell::Unchanged, false) => missing.push(escape_identifier(&column.name)),
-            _ => {}
-        }
-    }
-    let table = qualified(&relation.schema, &relation.name);
-    (!key.is_empty())
-        .then(|| format!("SELECT {} FROM {table} WHERE {} LIMIT 1", missing.join(", "), key.join(" AND ")))
+    let key = relation.columns.iter().zip(&row.0).filter(|(column, _)| column.is_key);
+    let equations = key.map(|(column, cell)| match cell {
+        Cell::Text(text) => Some(format!("{} = {}", escape_identifier(&column.name), escape_literal(text))),
+        _ => None,
+    });
+    Some(equations.collect::<Option<Vec<_>>>()?.join(" AND ")).filter(|condition| !condition.is_empty())
 }
