@@ -1,10 +1,14 @@
 //! The Redis sink: one hash for each key, or one stream entry for each record. A batch is one `MULTI`.
+//!
+//! Redis carries out the other commands of a `MULTI` if one meets a key of another type. After the first such
+//! error the sink asks for the types before it writes, so the good entries of one batch are added twice at most.
 
 use klamm_connect_api::config::{Config, ConfigDef, Setting};
 use klamm_connect_api::{Context, Error, SinkRecord, Writer};
 use redis::aio::MultiplexedConnection;
 use redis::{
-    AsyncConnectionConfig, ConnectionAddr, IntoConnectionInfo, Pipeline, RedisConnectionInfo, RedisResult,
+    AsyncConnectionConfig, ConnectionAddr, FromRedisValue, IntoConnectionInfo, Pipeline, RedisConnectionInfo,
+    RedisResult,
 };
 
 use crate::change::{Change, Typed, key_text, unsupported_truncate};
@@ -18,6 +22,7 @@ pub(crate) struct RedisSink {
     is_stream: bool,
     key_format: String,
     length_max: Option<u64>,
+    checks_types: bool,
     connection: Option<MultiplexedConnection>,
 }
 
@@ -69,6 +74,7 @@ impl Writer for RedisSink {
             is_stream,
             key_format: config.get::<Option<String>>("redis.key")?.unwrap_or_else(|| default_key.to_owned()),
             length_max: config.get("redis.stream.max.length")?,
+            checks_types: false,
             connection: None,
         })
     }
@@ -78,16 +84,20 @@ impl Writer for RedisSink {
     }
 
     async fn write(&mut self, records: &[SinkRecord]) -> Result<(), Error> {
-        let mut commands = redis::pipe();
+        let (mut commands, mut kept_keys) = (redis::pipe(), Vec::new());
         for record in records {
-            self.add(record, &mut commands)?;
+            kept_keys.extend(self.add(record, &mut commands)?);
+        }
+        if self.checks_types && !kept_keys.is_empty() {
+            self.check_types(&kept_keys).await?;
         }
         if commands.is_empty() { Ok(()) } else { self.execute(commands.atomic()).await }
     }
 }
 
 impl RedisSink {
-    fn add(&self, record: &SinkRecord, commands: &mut Pipeline) -> Result<(), Error> {
+    /// Returns the key if the commands add to its value instead of replacing it.
+    fn add(&self, record: &SinkRecord, commands: &mut Pipeline) -> Result<Option<String>, Error> {
         let mut key = expand(&self.key_format, &record.topic);
         if key.contains("${key}") {
             key = key.replace(
@@ -97,10 +107,15 @@ impl RedisSink {
         }
         let fields = match Change::of(record) {
             _ if self.is_stream => fields(Typed::from(&record.value)),
+            Change::Put(row) if row.fields_or("value").iter().any(|(_, field)| field.is_unchanged()) => {
+                update(&key, row, commands);
+                return Ok(Some(key));
+            }
             Change::Put(row) => fields(row),
             Change::Delete => Vec::new(),
             Change::Truncate => return Err(unsupported_truncate()),
         };
+        let kept_key = (self.is_stream && !fields.is_empty()).then(|| key.clone());
         match (self.is_stream, fields.is_empty()) {
             (false, true) => commands.cmd("DEL").arg(key),
             (false, false) => commands.cmd("DEL").arg(&key).cmd("HSET").arg(key).arg(fields),
@@ -112,11 +127,23 @@ impl RedisSink {
                 .arg(fields),
             (true, true) => commands,
         };
-        Ok(())
+        Ok(kept_key)
+    }
+
+    async fn check_types(&mut self, keys: &[String]) -> Result<(), Error> {
+        let (mut questions, wanted) = (redis::pipe(), if self.is_stream { "stream" } else { "hash" });
+        for key in keys {
+            questions.cmd("TYPE").arg(key);
+        }
+        let types: Vec<String> = self.execute(&questions).await?;
+        match keys.iter().zip(types).find(|(_, found)| found != wanted && found != "none") {
+            Some((key, found)) => Err(Error::data(format!("the key {key} holds a {found} and no {wanted}"))),
+            None => Ok(()),
+        }
     }
 
     /// The connection is kept only after a success.
-    async fn execute(&mut self, commands: &Pipeline) -> Result<(), Error> {
+    async fn execute<T: FromRedisValue>(&mut self, commands: &Pipeline) -> Result<T, Error> {
         let failed = format!("could not write to Redis at {}:{}", self.address.host, self.address.port);
         let mut connection = match self.connection.take() {
             Some(connection) => connection,
@@ -125,9 +152,15 @@ impl RedisSink {
                 .retriable(&failed)?
                 .retriable(&failed)?,
         };
-        commands.exec_async(&mut connection).await.retriable(failed)?;
+        let answer = match commands.query_async(&mut connection).await {
+            Err(error) if error.to_string().contains("WRONGTYPE") => {
+                self.checks_types = true;
+                return Err(Error::data(format!("its key holds another type: {error}")));
+            }
+            answer => answer.retriable(failed)?,
+        };
         self.connection = Some(connection);
-        Ok(())
+        Ok(answer)
     }
 
     async fn open(&self) -> RedisResult<MultiplexedConnection> {
@@ -140,11 +173,22 @@ impl RedisSink {
     }
 }
 
+/// Sets and removes a hash's fields one by one, and keeps those for which the row has a placeholder.
+fn update(key: &str, row: Typed<'_>, commands: &mut Pipeline) {
+    for (name, field) in row.fields_or("value").into_iter().filter(|(_, field)| !field.is_unchanged()) {
+        match field.value.is_null() {
+            true => commands.cmd("HDEL").arg(key).arg(name),
+            false => commands.cmd("HSET").arg(key).arg(name).arg(bytes(field)),
+        };
+    }
+}
+
 /// Redis has no null, so null fields are left out.
 fn fields(row: Typed<'_>) -> Vec<(&str, Vec<u8>)> {
     let set = row.fields_or("value").into_iter().filter(|(_, field)| !field.value.is_null());
-    set.map(|(name, field)| {
-        (name, field.value.as_bytes().map_or_else(|| field.text().into(), <[u8]>::to_vec))
-    })
-    .collect()
+    set.map(|(name, field)| (name, bytes(field))).collect()
+}
+
+fn bytes(field: Typed<'_>) -> Vec<u8> {
+    field.value.as_bytes().map_or_else(|| field.text().into(), <[u8]>::to_vec)
 }

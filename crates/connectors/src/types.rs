@@ -178,9 +178,11 @@ pub(crate) fn moment_text(us: i64, zone: Option<&str>) -> String {
     format!("{year:04}-{:02}-{:02}{time}{era}", at.month, at.day)
 }
 
-fn clock_text(us: i64) -> String {
+/// MySQL's times may be negative.
+pub(crate) fn clock_text(us: i64) -> String {
+    let (sign, us) = (if us < 0 { "-" } else { "" }, us.unsigned_abs());
     let seconds = us / 1_000_000;
-    format!("{:02}:{:02}:{:02}.{:06}", seconds / 3600, seconds / 60 % 60, seconds % 60, us % 1_000_000)
+    format!("{sign}{:02}:{:02}:{:02}.{:06}", seconds / 3600, seconds / 60 % 60, seconds % 60, us % 1_000_000)
 }
 
 fn parse_micros(text: &str) -> Option<i64> {

@@ -1,8 +1,10 @@
 //! A server with its credentials. Errors name only its origin, since paths and queries often hold tokens.
 
+use std::time::Duration;
+
 use klamm_connect_api::config::{Config, ConfigDef, Setting};
 use klamm_connect_api::{Context, Error};
-use reqwest::header::{HeaderMap, HeaderName};
+use reqwest::header::{HeaderMap, HeaderName, RETRY_AFTER};
 use reqwest::{Certificate, Client, Method, RequestBuilder, Url, redirect};
 
 use crate::limits::{CONNECT_TIMEOUT, QUOTE_BYTES, REQUEST_TIMEOUT, TEXT_BYTES_MAX};
@@ -86,8 +88,18 @@ impl Endpoint {
             return Ok(body);
         }
         let quote = String::from_utf8_lossy(&body[..body.len().min(QUOTE_BYTES)]);
-        Err(refusal(status.as_u16(), format!("{} answered {status}: {quote}", self.origin)))
+        let error = refusal(status.as_u16(), format!("{} answered {status}: {quote}", self.origin));
+        Err(error.retry_after(retry_after(response.headers()).unwrap_or_default()))
     }
+}
+
+/// Reads `Retry-After`, which has seconds or a date.
+fn retry_after(headers: &HeaderMap) -> Option<Duration> {
+    let text = headers.get(RETRY_AFTER)?.to_str().ok()?.trim();
+    text.parse().ok().map(Duration::from_secs).or_else(|| {
+        let date = jiff::fmt::rfc2822::DateTimeParser::new().parse_timestamp(text).ok()?;
+        date.duration_since(jiff::Timestamp::now()).try_into().ok()
+    })
 }
 
 /// Decides by the status whether the data, the moment or the configuration was wrong.
@@ -117,4 +129,17 @@ pub(crate) fn client(config: &Config) -> Result<Client, Error> {
         );
     }
     builder.build().context("could not create an HTTP client")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn retry_after_has_seconds_or_a_date() {
+        let wait = |text: &str| retry_after(&HeaderMap::from_iter([(RETRY_AFTER, text.parse().unwrap())]));
+        assert_eq!(wait("30"), Some(Duration::from_secs(30)));
+        assert!(wait("Fri, 31 Dec 2999 23:59:59 GMT").is_some());
+        assert_eq!(["Fri, 31 Dec 1999 23:59:59 GMT", "-1", "soon"].map(wait), [None; 3]);
+    }
 }

@@ -1,7 +1,7 @@
 //! The sink for OpenSearch and Elasticsearch.
 //!
-//! Every document has an id, and a failed bulk request is repeated whole and in order, so repeats leave no
-//! trace.
+//! Every document has an id, and a failed bulk request is repeated whole and in order, so repeats of an answered
+//! request leave no trace. One that timed out is not fenced, and may still arrive after newer ones.
 
 use std::collections::BTreeMap;
 
@@ -15,6 +15,29 @@ use serde::Deserialize;
 use super::endpoint::{Endpoint, refusal};
 use crate::change::{Change, key_text, unsupported_truncate};
 use crate::names::expand;
+
+/// The errors for which a document is to blame. An index that takes no writes answers with status 400 too.
+const DOCUMENT_ERRORS: &[&str] = &[
+    "mapper_parsing_exception",
+    "document_parsing_exception",
+    "strict_dynamic_mapping_exception",
+    "mapper_exception",
+    "parse_exception",
+    "x_content_parse_exception",
+    "not_x_content_exception",
+    "json_parse_exception",
+    "version_conflict_engine_exception",
+];
+/// Parts of the reasons of an `illegal_argument_exception` that is about a document's fields.
+const DOCUMENT_REASONS: &[&str] = &[
+    "mapper [",
+    "merge a non object",
+    "merge an object",
+    "immense term",
+    "DocValuesField",
+    "field name",
+    "Limit of",
+];
 
 pub(crate) struct SearchSink {
     endpoint: Endpoint,
@@ -85,9 +108,16 @@ impl SearchSink {
                 let id = key.unwrap_or_else(|| {
                     format!("{}+{}+{}", record.original_topic, record.original_partition, record.offset)
                 });
-                let fields =
-                    row.fields_or("value").into_iter().map(|(name, field)| (name.into(), field.readable()));
-                Ok(format!("{}\n{}\n", head("index", id), json::to_string(&Value::Map(fields.collect()))))
+                let (unchanged, fields): (Vec<_>, Vec<_>) =
+                    row.fields_or("value").into_iter().partition(|(_, field)| field.is_unchanged());
+                let fields = fields.into_iter().map(|(name, field)| (name.into(), field.readable()));
+                let document = json::to_string(&Value::Map(fields.collect()));
+                Ok(match unchanged.is_empty() {
+                    true => format!("{}\n{document}\n", head("index", id)),
+                    false => {
+                        format!("{}\n{{\"doc\":{document},\"doc_as_upsert\":true}}\n", head("update", id))
+                    }
+                })
             }
             (Change::Delete, key) => {
                 Ok(key.map(|id| format!("{}\n", head("delete", id))).unwrap_or_default())
@@ -103,15 +133,11 @@ impl Outcome {
             return Ok(());
         };
         let kind = error["type"].as_str().unwrap_or_default();
-        let message = format!(
-            "could not {action} a document: {kind}: {}",
-            error["reason"].as_str().unwrap_or_default()
-        );
-        // These have status 400 too, but no document is to blame.
-        let is_of_index = matches!(
-            kind,
-            "index_closed_exception" | "invalid_index_name_exception" | "validation_exception"
-        );
-        Err(if is_of_index { Error::new(message) } else { refusal(self.status, message) })
+        let reason = error["reason"].as_str().unwrap_or_default();
+        let is_of_document = DOCUMENT_ERRORS.contains(&kind)
+            || (kind == "illegal_argument_exception"
+                && DOCUMENT_REASONS.iter().any(|part| reason.contains(part)));
+        let error = refusal(self.status, format!("could not {action} a document: {kind}: {reason}"));
+        Err(if error.is_data() && !is_of_document { Error::new(error.message()) } else { error })
     }
 }

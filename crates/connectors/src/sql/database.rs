@@ -1,17 +1,26 @@
 //! One connection to a database of any dialect. Statements go out as text, and values come back as text.
 
+use std::time::Duration;
+
 use futures_util::future::BoxFuture;
 use klamm_connect_api::config::{Config, ConfigDef, Setting};
 use klamm_connect_api::{Context, Error};
 use sqlx::{AssertSqlSafe, Column, ConnectOptions, Executor, Row, TypeInfo};
 use tokio::time::timeout;
 
-use super::dialect::Dialect;
+use super::dialect::{Dialect, OVERFLOW};
 use crate::limits::{CONNECT_TIMEOUT, REQUEST_TIMEOUT};
+
+/// MySQL's errors for a bad row whose SQLSTATE is the general one: no default, a wrong value, a wrong string,
+/// a violated CHECK, a failed conversion, and SIGNAL in a trigger.
+#[cfg(feature = "mysql")]
+const MYSQL_DATA_ERRORS: [u16; 7] = [1364, 1366, 1300, 3819, 3854, 3988, 1644];
 
 pub(super) struct Database {
     pub(super) dialect: Dialect,
     driver: Box<dyn Driver>,
+    /// The time after which a sink gives a write up.
+    patience: Option<Duration>,
     /// Taken out while a statement runs, so that a cancelled one closes it.
     session: Option<Box<dyn Session>>,
 }
@@ -69,7 +78,39 @@ impl Database {
                 ));
             }
         };
-        Ok(Self { dialect, driver, session: None })
+        Ok(Self { dialect, driver, patience: config.get("write.timeout.ms")?, session: None })
+    }
+
+    /// Runs statements, each of which begins with a semicolon, in one transaction.
+    ///
+    /// A server carries out what it has received even after its client has gone. So `COMMIT` is sent only once
+    /// the statements are answered: a write that was given up before is rolled back, and one that was given up
+    /// later holds the locks that its repeat has to wait for.
+    pub(super) async fn transact(&mut self, statements: &str) -> Result<(), Error> {
+        let limits = match (self.dialect, self.patience) {
+            (Dialect::Postgres, Some(patience)) => format!(
+                "; SET LOCAL statement_timeout = {0}; SET LOCAL idle_in_transaction_session_timeout = {0}",
+                patience.as_millis().min(i32::MAX as u128)
+            ),
+            _ => String::new(),
+        };
+        self.query(format!("BEGIN{limits}{statements}")).await?;
+        self.query("COMMIT".to_owned()).await.map(drop)
+    }
+
+    /// MySQL's defaults may cut values without an error, and keep a poller in the view of its first query.
+    async fn open(&mut self) -> sqlx::Result<Box<dyn Session>> {
+        let mut session = self.driver.open().await?;
+        if self.dialect == Dialect::MySql {
+            let mut setup =
+                "SET autocommit = 1, sql_mode = CONCAT_WS(',', NULLIF(@@sql_mode, ''), 'STRICT_ALL_TABLES')"
+                    .to_owned();
+            if let Some(seconds) = self.patience.map(|patience| patience.as_secs().max(1)) {
+                setup += &format!(", lock_wait_timeout = {seconds}, innodb_lock_wait_timeout = {seconds}");
+            }
+            session.run(setup).await?;
+        }
+        Ok(session)
     }
 
     /// Runs statements and returns their rows. After an error no transaction is open.
@@ -78,7 +119,7 @@ impl Database {
             Some(session) => session,
             None => {
                 const FAILED: &str = "could not connect to the database";
-                timeout(CONNECT_TIMEOUT, self.driver.open())
+                timeout(CONNECT_TIMEOUT, self.open())
                     .await
                     .retriable(FAILED)?
                     .map_err(|error| text(&error))
@@ -103,11 +144,25 @@ impl Database {
         let is_data = match self.dialect {
             // SQLITE_TOOBIG, SQLITE_CONSTRAINT and SQLITE_MISMATCH.
             Dialect::Sqlite => code.parse::<u32>().is_ok_and(|code| matches!(code & 0xff, 18..=20)),
-            // SQLSTATE: truncated, cardinality, data, integrity, too large.
-            _ => ["01", "21", "22", "23", "54000"].iter().any(|class| code.starts_with(class)),
+            #[cfg(feature = "mysql")]
+            Dialect::MySql
+                if mysql_number(error).is_some_and(|number| MYSQL_DATA_ERRORS.contains(&number)) =>
+            {
+                true
+            }
+            // SQLSTATE: truncated, cardinality, data, integrity, too large, and RAISE in a trigger.
+            _ => ["01", "21", "22", "23", "54000", "P0001"].iter().any(|class| code.starts_with(class)),
         };
+        if is_data && text(error).contains(&format!("{OVERFLOW} + ")) {
+            return Error::data("another row has the same value in a unique key");
+        }
         if is_data { Error::data(text(error)) } else { Error::retriable(text(error)) }
     }
+}
+
+#[cfg(feature = "mysql")]
+fn mysql_number(error: &sqlx::Error) -> Option<u16> {
+    Some(error.as_database_error()?.try_downcast_ref::<sqlx::mysql::MySqlDatabaseError>()?.number())
 }
 
 fn text(error: &sqlx::Error) -> String {

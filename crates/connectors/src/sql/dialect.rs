@@ -1,13 +1,21 @@
 //! The differences between the databases. Every name and value in a statement is quoted here.
 //!
 //! Values are literals and not parameters, because PostgreSQL converts a literal to whatever type its column
-//! has, and because a whole batch then takes one round trip. The quoting holds in every mode of a server.
+//! has, and because a whole batch then takes one message. The quoting holds in every mode of a server.
 
 use klamm_connect_api::Error;
 use klamm_connect_api::data::{Schema, Type, Value};
 
 use crate::change::Typed;
 use crate::types::{Kind, moment_text, to_hex};
+
+/// The largest integer of MySQL, which an error quotes if an upsert has met another row.
+pub(super) const OVERFLOW: &str = "18446744073709551615";
+/// The collation of new text keys in MySQL, until a better one is found. It takes `a` and `a ` for one key.
+pub(super) const PADDED_COLLATION: &str = "utf8mb4_bin";
+/// Finds the binary collation that does not pad. MySQL and MariaDB name it differently.
+pub(super) const COLLATION_QUERY: &str = "SELECT collation_name FROM information_schema.collations
+    WHERE collation_name IN ('utf8mb4_0900_bin', 'utf8mb4_nopad_bin') ORDER BY 1 DESC";
 
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Dialect {
@@ -134,6 +142,7 @@ impl Dialect {
             (Self::Sqlite, "BOOLEAN") | (_, "BOOL") => Kind::Boolean,
             (_, "INTEGER" | "INT8" | "BIGINT" | "INT UNSIGNED") => Kind::Int64,
             (_, "REAL" | "FLOAT8" | "DOUBLE") => Kind::Float64,
+            (Self::Postgres, "BIT") => Kind::Text,
             (_, "BYTEA" | "BINARY" | "VARBINARY" | "BIT" | "GEOMETRY") => Kind::Bytes,
             _ if type_name.ends_with("BLOB") => Kind::Bytes,
             (Self::Sqlite, _) => Kind::Text,
@@ -152,38 +161,56 @@ impl Dialect {
         }
     }
 
-    /// Returns the query for the names of a table's columns. It finds none if the table is missing.
-    /// MySQL also says which are integers, since it rounds a fraction for them without an error.
+    /// Returns the query for a table's columns: name, type, and in PostgreSQL the kind of identity. It finds none
+    /// if the table is missing.
     pub(super) fn columns_query(self, table: &TableName) -> String {
-        let name = self.string(&table.1);
         match self {
             Self::Postgres => format!(
-                "SELECT attname::text FROM pg_attribute WHERE attrelid = to_regclass({}) AND attnum > 0 AND NOT attisdropped",
+                "SELECT attname::text,
+                     CASE typtype WHEN 'd' THEN format_type(typbasetype, typtypmod) ELSE format_type(atttypid, atttypmod) END,
+                     attidentity::text
+                 FROM pg_attribute JOIN pg_type t ON t.oid = atttypid
+                 WHERE attrelid = to_regclass({}) AND attnum > 0 AND NOT attisdropped",
                 self.string(&self.table(table))
             ),
-            Self::MySql => format!(
-                "SELECT column_name, data_type LIKE '%int' FROM information_schema.columns WHERE table_name = {name} AND table_schema = {}",
-                table.0.as_ref().map_or_else(|| "DATABASE()".to_owned(), |schema| self.string(schema))
-            ),
-            Self::Sqlite => format!("SELECT name FROM pragma_table_info({name})"),
+            Self::MySql => {
+                format!("SELECT column_name, column_type FROM information_schema.columns WHERE {}", self.is_table(table))
+            }
+            Self::Sqlite => format!("SELECT name, type FROM pragma_table_info({})", self.string(&table.1)),
         }
+    }
+
+    /// Returns MySQL's query for the names of a table's unique keys, each with a column.
+    pub(super) fn unique_keys_query(self, table: &TableName) -> String {
+        let condition = self.is_table(table);
+        format!(
+            "SELECT index_name, column_name FROM information_schema.statistics WHERE non_unique = 0 AND {condition}"
+        )
+    }
+
+    fn is_table(self, TableName(schema, name): &TableName) -> String {
+        let schema = schema.as_ref().map_or_else(|| "DATABASE()".to_owned(), |schema| self.string(schema));
+        format!("table_name = {} AND table_schema = {schema}", self.string(name))
     }
 
     /// Returns the clause that makes an `INSERT` an upsert, from quoted names. There is at least one key.
     pub(super) fn upsert(self, keys: &[String], others: &[String]) -> String {
-        let assign = |name: &String| {
-            if self == Self::MySql {
-                format!("{name} = VALUES({name})")
-            } else {
-                format!("{name} = excluded.{name}")
-            }
-        };
-        let assignments =
-            if others.is_empty() { keys } else { others }.iter().map(assign).collect::<Vec<_>>().join(", ");
-        match self {
-            Self::MySql => format!(" ON DUPLICATE KEY UPDATE {assignments}"),
-            _ => format!(" ON CONFLICT ({}) DO UPDATE SET {assignments}", keys.join(", ")),
+        if self == Self::MySql {
+            // Any unique key fires this clause. The sum overflows, and so fails, if it has found another row.
+            let is_same: Vec<_> = keys.iter().map(|key| format!("{key} <=> VALUES({key})")).collect();
+            let guard =
+                format!("{0} = IF({OVERFLOW} + (NOT ({1})), {0}, NULL)", keys[0], is_same.join(" AND "));
+            let assignments: String =
+                others.iter().map(|name| format!(", {name} = VALUES({name})")).collect();
+            return format!(" ON DUPLICATE KEY UPDATE {guard}{assignments}");
         }
+        let assignments: Vec<_> = others.iter().map(|name| format!("{name} = excluded.{name}")).collect();
+        let action = if others.is_empty() {
+            "NOTHING".to_owned()
+        } else {
+            format!("UPDATE SET {}", assignments.join(", "))
+        };
+        format!(" ON CONFLICT ({}) DO {action}", keys.join(", "))
     }
 
     /// Returns the condition that a quoted column lies in a second that ended at least `seconds` ago.

@@ -4,6 +4,7 @@ use klamm_connect_api::config::Config;
 use klamm_connect_api::data::Value;
 use klamm_connect_api::{Error, SinkRecord};
 
+use super::debezium;
 use super::dialect::Dialect;
 use crate::change::Typed;
 
@@ -13,12 +14,10 @@ pub(super) struct Cell {
     /// `None` for a null without a schema, which cannot create a column.
     pub(super) column_type: Option<String>,
     pub(super) is_key: bool,
-}
-
-impl Cell {
-    pub(super) fn has_fraction(&self) -> bool {
-        self.literal.trim_matches('\'').parse::<f64>().is_ok_and(|number| number.fract() != 0.0)
-    }
+    /// A Debezium time as its number, for a table that has such times in an integer column.
+    pub(super) count: Option<i64>,
+    /// The value is a placeholder, and an upsert has to keep what the row has.
+    pub(super) is_unchanged: bool,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -105,11 +104,22 @@ impl Layout {
 
     fn cell(&self, name: &str, field: Typed<'_>, is_key: bool) -> Result<Cell, Error> {
         self.dialect.check_name(name)?;
-        Ok(Cell {
+        let cell = |field, count| Cell {
             name: name.to_owned(),
             literal: self.dialect.literal(field),
             column_type: self.dialect.column_type(field, is_key),
             is_key,
-        })
+            count,
+            is_unchanged: !is_key && field.is_unchanged(),
+        };
+        match debezium::read(field) {
+            None => Ok(cell(field, None)),
+            Some((kind, None)) if !field.value.is_null() => {
+                Err(Error::data(format!("its field {name} is no {kind:?}")))
+            }
+            Some((kind, text)) => {
+                Ok(cell(Typed { schema: Some(&kind.schema()), value: &text.into() }, field.value.as_i64()))
+            }
+        }
     }
 }

@@ -6,8 +6,9 @@ use klamm_connect_api::config::{Config, ConfigDef, Setting};
 use klamm_connect_api::{Context, Error, SinkRecord, Writer};
 
 use super::database::Database;
-use super::dialect::TableName;
+use super::dialect::{COLLATION_QUERY, PADDED_COLLATION, TableName};
 use super::row::{Cell, KeyMode, Layout};
+use super::table::Table;
 use crate::change::Change;
 use crate::names::expand;
 
@@ -19,9 +20,9 @@ pub(crate) struct SqlSink {
     deletes: bool,
     creates: bool,
     evolves: bool,
-    /// The folded names of the columns of existing tables, and whether each drops fractions. Any error clears
-    /// it.
-    tables: HashMap<TableName, HashMap<String, bool>>,
+    rounds: bool,
+    /// The existing tables. Any error clears it.
+    tables: HashMap<TableName, Table>,
 }
 
 impl Writer for SqlSink {
@@ -56,6 +57,11 @@ impl Writer for SqlSink {
             )
             .define(Setting::boolean("auto.create").default("false").doc("Creates missing tables."))
             .define(Setting::boolean("auto.evolve").default("false").doc("Adds missing columns."))
+            .define(
+                Setting::boolean("rounding.enabled")
+                    .default("false")
+                    .doc("Lets columns round numbers and cut times."),
+            )
     }
 
     fn new(config: &Config) -> Result<Self, Error> {
@@ -78,6 +84,7 @@ impl Writer for SqlSink {
             deletes,
             creates: config.get("auto.create")?,
             evolves: config.get("auto.evolve")?,
+            rounds: config.get("rounding.enabled")?,
             tables,
         })
     }
@@ -92,9 +99,9 @@ impl Writer for SqlSink {
             for record in records {
                 self.add(record, &mut script).await?;
             }
-            self.database.query(script.finish()).await
+            self.database.transact(&script.finish()).await
         };
-        outcome.await.map(drop).inspect_err(|_| self.tables.clear())
+        outcome.await.inspect_err(|_| self.tables.clear())
     }
 }
 
@@ -107,12 +114,14 @@ impl SqlSink {
         match Change::of(record) {
             Change::Put(row) => {
                 let mut cells = self.layout.cells(record, Some(row))?;
+                cells.retain(|cell| !(self.upserts && cell.is_unchanged));
                 self.fit(&table, &mut cells).await?;
-                self.insert(&table, &cells, script);
+                self.insert(&table, &mut cells, script)?;
             }
             _ if !self.deletes || !exists => {}
             Change::Delete => {
-                let key = self.layout.cells(record, None)?;
+                let mut key = self.layout.cells(record, None)?;
+                self.tables[&table].adapt(&mut key);
                 let conditions: Vec<_> = key
                     .iter()
                     .map(|cell| format!("{} = {}", dialect.name(&cell.name), cell.literal))
@@ -130,21 +139,13 @@ impl SqlSink {
 
     /// Returns whether the table exists. Fails if it is missing and may not be created.
     async fn look_up(&mut self, table: &TableName) -> Result<bool, Error> {
-        let dialect = self.database.dialect;
         if !self.tables.contains_key(table) {
-            let rows = self.database.query(dialect.columns_query(table)).await?.rows;
-            if rows.is_empty() {
-                let missing = format!(
-                    "the table {} does not exist; create it or set auto.create=true",
-                    dialect.table(table)
-                );
+            let Some(found) = Table::read(&mut self.database, table).await? else {
+                let name = self.database.dialect.table(table);
+                let missing = format!("the table {name} does not exist; create it or set auto.create=true");
                 return if self.creates { Ok(false) } else { Err(Error::new(missing)) };
-            }
-            let columns = rows.iter().filter_map(|row| {
-                let mut texts = row.iter().flatten().map(|cell| String::from_utf8_lossy(cell));
-                Some((dialect.folded(&texts.next()?), texts.any(|flag| flag == "1")))
-            });
-            self.tables.insert(table.clone(), columns.collect());
+            };
+            self.tables.insert(table.clone(), found);
         }
         Ok(true)
     }
@@ -153,53 +154,67 @@ impl SqlSink {
     /// dropped.
     async fn fit(&mut self, table: &TableName, cells: &mut Vec<Cell>) -> Result<(), Error> {
         let (dialect, known) = (self.database.dialect, self.tables.get(table));
-        let rounds = |cell: &Cell| known?.get(&dialect.folded(&cell.name)).copied();
-        if let Some(cell) = cells.iter().find(|cell| rounds(cell) == Some(true) && cell.has_fraction()) {
-            return Err(Error::data(format!(
-                "the integer column {} would round {}; change its type",
-                cell.name, cell.literal
-            )));
-        }
-        let is_known = |cell: &Cell| rounds(cell).is_some();
+        let (exists, is_known) = (known.is_some(), |cell: &Cell| known.is_some_and(|known| known.has(cell)));
         cells.retain(|cell| cell.column_type.is_some() || is_known(cell));
-        let missing = cells.iter().filter(|cell| !is_known(cell));
-        let mut columns: Vec<_> = missing
-            .filter_map(|cell| Some(format!("{} {}", dialect.name(&cell.name), cell.column_type.as_ref()?)))
-            .collect();
+        let missing: Vec<_> = cells.iter().filter(|cell| !is_known(cell)).collect();
+        let mut columns = Vec::new();
+        for cell in missing {
+            let column_type = self.unpadded(cell.column_type.as_deref().unwrap_or_default()).await?;
+            columns.push(format!("{} {column_type}", dialect.name(&cell.name)));
+        }
         let name = dialect.table(table);
-        let statements = match known {
+        let statements = match exists {
             _ if cells.is_empty() => return Err(Error::data("its value has no fields")),
             _ if columns.is_empty() => return Ok(()),
-            None => {
+            false => {
                 let keys = self.names(cells, true);
                 columns.extend((!keys.is_empty()).then(|| format!("PRIMARY KEY ({})", keys.join(", "))));
-                format!("CREATE TABLE IF NOT EXISTS {name} ({})", columns.join(", "))
+                format!("; CREATE TABLE IF NOT EXISTS {name} ({})", columns.join(", "))
             }
-            Some(_) if self.evolves => {
-                columns.iter().map(|column| format!("ALTER TABLE {name} ADD COLUMN {column};")).collect()
+            true if self.evolves => {
+                columns.iter().map(|column| format!("; ALTER TABLE {name} ADD COLUMN {column}")).collect()
             }
-            Some(_) => {
+            true => {
                 return Err(Error::data(format!(
                     "the table {name} has no column {}; add it or set auto.evolve=true",
                     columns[0]
                 )));
             }
         };
-        tracing::info!("running {statements:?}");
+        tracing::info!("running {:?}", statements.trim_start_matches([';', ' ']));
+        let failed = format!("could not create or extend {name}");
         // A race with another task shows as a violated constraint of the catalog, which is not the record's
         // fault.
-        self.database.query(statements).await.retriable(format!("could not create or extend {name}"))?;
+        self.database.transact(&statements).await.retriable(&failed)?;
         self.tables.remove(table);
-        Ok(())
+        if self.look_up(table).await? { Ok(()) } else { Err(Error::retriable(failed)) }
     }
 
-    fn insert(&self, table: &TableName, cells: &[Cell], script: &mut Script) {
-        let dialect = self.database.dialect;
+    /// Gives the type of a MySQL text key a collation in which blanks at the end count.
+    async fn unpadded(&mut self, column_type: &str) -> Result<String, Error> {
+        let Some(start) = column_type.strip_suffix(PADDED_COLLATION) else {
+            return Ok(column_type.to_owned());
+        };
+        let rows = self.database.query(COLLATION_QUERY.to_owned()).await?.rows;
+        let found = rows.iter().flatten().flatten().next();
+        Ok(format!("{start}{}", found.map_or(PADDED_COLLATION.into(), |name| String::from_utf8_lossy(name))))
+    }
+
+    fn insert(&self, table: &TableName, cells: &mut [Cell], script: &mut Script) -> Result<(), Error> {
+        let (dialect, known) = (self.database.dialect, &self.tables[table]);
+        known.adapt(cells);
+        if !self.rounds {
+            known.check_values(cells)?;
+        }
+        if self.upserts {
+            known.check_key(table, cells)?;
+        }
         let (keys, others) = (self.names(cells, true), self.names(cells, false));
         let head = format!(
-            "INSERT INTO {} ({}) VALUES ",
+            "INSERT INTO {} ({}) {}VALUES ",
             dialect.table(table),
-            [&keys[..], &others].concat().join(", ")
+            [&keys[..], &others].concat().join(", "),
+            if known.has_identity { "OVERRIDING SYSTEM VALUE " } else { "" }
         );
         let literals: Vec<_> = cells.iter().map(|cell| cell.literal.as_str()).collect();
         let key = self.upserts.then(|| literals[..keys.len()].join(","));
@@ -213,6 +228,7 @@ impl SqlSink {
         }
         script.keys.extend(key);
         script.text.extend(["(", &literals.join(","), ")"]);
+        Ok(())
     }
 
     fn names(&self, cells: &[Cell], is_key: bool) -> Vec<String> {
@@ -241,6 +257,6 @@ impl Script {
     }
 
     fn finish(self) -> String {
-        format!("BEGIN{}{};\nCOMMIT", self.text, self.tail)
+        self.text + &self.tail
     }
 }

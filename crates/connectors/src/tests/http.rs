@@ -5,7 +5,7 @@ use axum::response::IntoResponse;
 use tokio::sync::mpsc;
 
 use super::*;
-use crate::http::{HttpSink, Poller};
+use crate::http::{HttpSink, Poller, SearchSink};
 use klamm_connect_api::WriterConnector;
 
 /// Gives these answers and then 503. Returns the setting for its URL, and the requests as URI and body.
@@ -91,4 +91,19 @@ async fn a_webhook_without_a_token_refuses_web_pages() {
         answer = calls => panic!("{answer:?}"),
         records = take(&mut task, 1) => assert_eq!(texts(&records.unwrap()), ["2"]),
     }
+}
+
+#[tokio::test]
+async fn only_the_errors_of_a_document_blame_its_record() {
+    let (url, mut requests) = server(&[
+        (200, r#"{"items":[{"update":{"status":400,"error":{"type":"mapper_parsing_exception"}}}]}"#),
+        (200, r#"{"items":[{"update":{"status":400,"error":{"type":"illegal_argument_exception","reason":"no write index"}}}]}"#),
+    ])
+    .await;
+    let batch = records(0, serde_json::json!([{ "id": 1, "body": "__debezium_unavailable_value" }]));
+    for is_data in [true, false] {
+        let error = sink::<WriterConnector<SearchSink>>(&url).await.put(batch.clone()).await.unwrap_err();
+        assert_eq!(error.is_data(), is_data, "{error}");
+    }
+    assert!(requests.try_recv().unwrap().ends_with("{\"doc\":{\"id\":1},\"doc_as_upsert\":true}\n"));
 }

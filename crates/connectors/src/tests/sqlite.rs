@@ -1,6 +1,7 @@
 //! The SQL sink writes to SQLite, and the SQL source reads it back.
 
 use klamm_connect_api::WriterConnector;
+use klamm_connect_api::data::{Schema, Struct, Value};
 use serde_json::json as j;
 
 use super::*;
@@ -70,4 +71,49 @@ async fn a_page_that_ends_within_one_timestamp_loses_no_row() {
         }
         assert_eq!(texts(&read), rows.iter().map(ToString::to_string).collect::<Vec<_>>());
     }
+}
+
+async fn rows(url: &str, count: usize) -> Result<Vec<String>, Error> {
+    let settings = format!("{url} & tables=t & mode=incrementing & incrementing.column.name=id");
+    Ok(texts(&take(&mut source::<SqlSource>(&settings, &[]).await, count).await?))
+}
+
+#[tokio::test]
+async fn a_value_is_stored_exactly_or_refused_and_a_placeholder_keeps_the_old_one() {
+    let (_file, url) = database();
+    let task = async |more| {
+        sink::<WriterConnector<SqlSink>>(&format!("{url} & {MIRROR} & rounding.enabled={more}")).await
+    };
+    let first = j!({ "id": 1, "real": 0.5, "text": "a", "body": "large" });
+    let update = j!({ "id": 1, "real": 2, "text": 0.1 + 0.2, "body": "__debezium_unavailable_value" });
+    deliver(&mut task(false).await, records(0, j!([first, update]))).await.unwrap();
+    let stored = j!({ "id": 1, "real": 2.0, "text": "0.30000000000000004", "body": "large" });
+    assert_eq!(rows(&url, 1).await.unwrap(), [stored.to_string()]);
+
+    let too_long = records(2, j!([{ "id": 2, "real": 9_007_199_254_740_993_i64 }]));
+    assert_fails(deliver(&mut task(false).await, too_long.clone()).await, "would round");
+    deliver(&mut task(true).await, too_long).await.unwrap();
+}
+
+#[tokio::test]
+async fn debezium_types_are_understood_and_an_integer_column_keeps_its_counts() {
+    let (_file, url) = database();
+    let time = |name: &str| Schema::int64().named(format!("io.debezium.time.{name}"));
+    let decimal = Schema::structure().named("io.debezium.data.VariableScaleDecimal");
+    let decimal = decimal.field("scale", Schema::int32()).field("value", Schema::bytes());
+    let amount = Struct::from_values(&decimal, vec![2.into(), Value::Bytes(vec![0x30, 0x39])]);
+    let schema = Schema::structure().field("old", time("Timestamp")).field("at", time("Timestamp"));
+    let schema = schema.field("opens", time("NanoTime")).field("amount", decimal);
+    let values = vec![
+        Value::Int64(5),
+        Value::Int64(1_704_130_200_123),
+        Value::Int64(34_200_000_000_001),
+        amount.into(),
+    ];
+    let mut batch = records(0, j!([{ "id": 1, "old": 0 }, { "id": 1 }]));
+    batch[1].value = Struct::from_values(&schema, values).into();
+    let mut task = sink::<WriterConnector<SqlSink>>(&format!("{url} & {MIRROR} & auto.evolve=true")).await;
+    deliver(&mut task, batch).await.unwrap();
+    let stored = j!({ "id": 1, "old": 5, "at": "2024-01-01T17:30:00.123000", "opens": "09:30:00.000000001", "amount": "123.45" });
+    assert_eq!(rows(&url, 1).await.unwrap(), [stored.to_string()]);
 }

@@ -1,0 +1,166 @@
+//! What a column can hold. Databases round digits and cut times without an error, so the sink checks first.
+
+use klamm_connect_api::data::Digits;
+
+use super::dialect::Dialect;
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(super) enum Capacity {
+    /// The database stores a value exactly, or refuses it.
+    Any,
+    Integer,
+    /// Digits after the point.
+    Scale(i64),
+    Float32,
+    Float64,
+    /// SQLite makes a double of a number that is no integer of 64 bits.
+    IntegerOrFloat64,
+    /// SQLite prints a number with too few digits.
+    Text,
+    Date,
+    /// Digits of a second.
+    Time(usize),
+    Timestamp {
+        digits: usize,
+        drops_zone: bool,
+    },
+}
+
+impl Capacity {
+    /// Reads a type as the database prints it, such as `timestamp(3) with time zone`.
+    pub(super) fn new(dialect: Dialect, column_type: &str) -> Self {
+        let name = column_type.to_ascii_lowercase();
+        if dialect == Dialect::Sqlite {
+            return Self::of_affinity(&name);
+        }
+        let arguments = name.split(['(', ')']).nth(1).unwrap_or_default();
+        let numbers: Vec<i64> = arguments.split(',').filter_map(|number| number.parse().ok()).collect();
+        let is_postgres = dialect == Dialect::Postgres;
+        let digits = numbers.first().map_or(if is_postgres { 6 } else { 0 }, |digits| *digits as usize);
+        match (name.split(['(', ' ', '[']).next().unwrap_or_default(), numbers.as_slice()) {
+            ("tinyint" | "smallint" | "mediumint" | "int" | "integer" | "bigint" | "year", _) => {
+                Self::Integer
+            }
+            ("numeric" | "decimal" | "float" | "double", [_, scale]) => Self::Scale(*scale),
+            ("numeric" | "decimal", [_]) => Self::Scale(0),
+            ("real" | "float", _) => Self::Float32,
+            ("double", _) => Self::Float64,
+            ("date", _) => Self::Date,
+            ("time", _) => Self::Time(digits),
+            ("timestamp" | "datetime", _) => {
+                Self::Timestamp { digits, drops_zone: is_postgres && name.contains("without") }
+            }
+            _ => Self::Any,
+        }
+    }
+
+    fn of_affinity(name: &str) -> Self {
+        let has = |parts: &[&str]| parts.iter().any(|part| name.contains(part));
+        match name {
+            _ if has(&["int"]) => Self::IntegerOrFloat64,
+            _ if has(&["char", "clob", "text"]) => Self::Text,
+            _ if has(&["blob"]) || name.is_empty() => Self::Any,
+            _ if has(&["real", "floa", "doub"]) => Self::Float64,
+            _ => Self::IntegerOrFloat64,
+        }
+    }
+
+    pub(super) fn is_integer(self) -> bool {
+        matches!(self, Self::Integer | Self::IntegerOrFloat64)
+    }
+
+    /// Whether the column would change a literal, or an item of a PostgreSQL array.
+    pub(super) fn changes(self, literal: &str) -> bool {
+        if matches!(self, Self::Any | Self::Text) {
+            return false;
+        }
+        let text = literal.trim_start_matches('E').trim_matches('\'');
+        match text.strip_prefix("{\"").or(text.strip_prefix("{NULL")).filter(|_| literal.starts_with('E')) {
+            Some(items) => items.split('"').any(|item| self.changes_text(item)),
+            None => self.changes_text(text.trim()),
+        }
+    }
+
+    /// A text of another form passes, since the database refuses it.
+    fn changes_text(self, text: &str) -> bool {
+        let number =
+            |fits: &dyn Fn(&Digits) -> bool| Digits::parse(text).is_some_and(|digits| !fits(&digits));
+        let has_count = |text: &str| text.contains(|c| matches!(c, '1'..='9'));
+        match (self, Clock::find(text)) {
+            (Self::Integer, _) => number(&|digits| digits.scale() <= 0),
+            (Self::Scale(scale), _) => number(&|digits| digits.scale() <= scale.max(0)),
+            (Self::Float32, _) => number(&Digits::fits_f32),
+            (Self::Float64, _) => number(&Digits::fits_f64),
+            (Self::IntegerOrFloat64, _) => text.parse::<i64>().is_err() && number(&Digits::fits_f64),
+            (Self::Date, Some(clock)) => has_count(clock.whole) || has_count(clock.fraction),
+            (Self::Time(digits), Some(clock)) => has_count(clock.date) || clock.fraction.len() > digits,
+            (Self::Timestamp { digits, drops_zone }, Some(clock)) => {
+                clock.fraction.len() > digits || (drops_zone && has_count(clock.zone))
+            }
+            _ => false,
+        }
+    }
+}
+
+/// A text cut around its time of day.
+struct Clock<'t> {
+    date: &'t str,
+    whole: &'t str,
+    /// Without zeros at its end.
+    fraction: &'t str,
+    zone: &'t str,
+}
+
+impl<'t> Clock<'t> {
+    fn find(text: &'t str) -> Option<Self> {
+        let date = text[..text.find(':')?].trim_end_matches(|c: char| c.is_ascii_digit());
+        let rest = &text[date.len()..];
+        let zone = rest.trim_start_matches(|c: char| c.is_ascii_digit() || c == ':' || c == '.');
+        let time = &rest[..rest.len() - zone.len()];
+        let (whole, fraction) = time.split_once('.').unwrap_or((time, ""));
+        Some(Self { date, whole, fraction: fraction.trim_end_matches('0'), zone })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Dialect::{MySql, Postgres, Sqlite};
+    use super::*;
+
+    #[test]
+    fn a_column_keeps_the_first_value_and_would_change_the_second() {
+        for (dialect, column_type, kept, changed) in [
+            (Postgres, "numeric(10,2)", "E'1.2500'", "E'0.0049'"),
+            (Postgres, "numeric(10)", "E'0'", "E'1e-1'"),
+            (Postgres, "numeric(10,2)[]", r#"E'{"1.25",NULL}'"#, r#"E'{NULL,"1.25","0.001"}'"#),
+            (Postgres, "real", "E'0.1'", "E'1234567.891'"),
+            (Postgres, "double precision", "E'NaN'", "E'9007199254740993'"),
+            (Postgres, "date", "E'2024-01-01T00:00:00.000000'", "E'2024-01-01T17:30:00.000000'"),
+            (Postgres, "time(3) without time zone", "E'09:30:00.123000'", "E'09:30:00.123400'"),
+            (
+                Postgres,
+                "timestamp without time zone",
+                "E'2024-01-01T17:30:00Z'",
+                "E'2024-01-01T17:30:00+02:00'",
+            ),
+            (
+                Postgres,
+                "timestamp with time zone",
+                "E'2024-01-01 17:30:00+02'",
+                "E'2024-01-01 17:30:00.1234567'",
+            ),
+            (MySql, "int(11) unsigned", "2.0", "1.5"),
+            (MySql, "datetime", "'2024-01-01T17:30:00.000000'", "'2024-01-01T17:30:00.999000'"),
+            (MySql, "time(6)", "'-100:30:00'", "'2024-01-01T17:30:00'"),
+            (Sqlite, "DECIMAL(30,2)", "9007199254740993", "'99999999999999.99'"),
+        ] {
+            let capacity = Capacity::new(dialect, column_type);
+            assert_eq!(
+                [kept, changed, "NULL"].map(|it| capacity.changes(it)),
+                [false, true, false],
+                "{column_type}"
+            );
+        }
+        assert_eq!(Capacity::new(Postgres, "numeric"), Capacity::Any);
+    }
+}
