@@ -13,7 +13,8 @@ const PRECISION: &str = "connect.decimal.precision";
 const INFINITY_US: i64 = 9_223_372_036_825_200_000;
 const MINUS_INFINITY_US: i64 = -9_223_372_036_832_400_000;
 
-#[derive(Debug, Clone, Copy, PartialEq)]
+/// The object sink stores these names.
+#[derive(Debug, Clone, Copy, PartialEq, serde::Serialize, serde::Deserialize)]
 pub(crate) enum Kind {
     Boolean,
     Int16,

@@ -1,6 +1,6 @@
 //! What Connect offers to sink connectors and their tasks.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -57,6 +57,7 @@ pub struct Wishes {
     pub pause: BTreeSet<TopicPartition>,
     pub is_commit_due: bool,
     pub retry_after: Option<Duration>,
+    pub topic_ids: BTreeMap<Arc<str>, String>,
 }
 
 impl SinkTaskContext {
@@ -124,6 +125,18 @@ impl SinkTaskContext {
     /// The partitions that are this task's now.
     pub fn assignment(&self) -> Vec<TopicPartition> {
         self.wishes.lock().assignment.iter().cloned().collect()
+    }
+
+    /// Returns the id of an assigned topic as it was when its partitions were opened; `None` if the brokers are
+    /// too old to tell. A sink that keeps offsets itself stores it, since a topic that was made again or is in
+    /// another cluster has another one.
+    pub fn topic_id(&self, topic: &str) -> Option<String> {
+        self.wishes.lock().topic_ids.get(topic).cloned()
+    }
+
+    /// Sets what [`SinkTaskContext::topic_id`] returns, as the worker does and a test may.
+    pub fn set_topic_id(&self, topic: &str, id: String) {
+        self.wishes.lock().topic_ids.insert(topic.into(), id);
     }
 
     /// The warnings in the task's status.

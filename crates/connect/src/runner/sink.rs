@@ -275,7 +275,24 @@ impl Sink<'_> {
     async fn open(&mut self, partitions: &[TopicPartition]) -> Result<(), Error> {
         self.context.wishes().lock().assignment.extend(partitions.iter().cloned());
         self.run.counters.set(Counter::Partitions, self.context.assignment().len());
+        self.note_topic_ids(partitions).await?;
         self.task.open(partitions).await
+    }
+
+    async fn note_topic_ids(&mut self, partitions: &[TopicPartition]) -> Result<(), Error> {
+        let names: BTreeSet<Arc<str>> = partitions.iter().map(|it| Arc::clone(&it.topic)).collect();
+        if names.is_empty() {
+            return Ok(());
+        }
+        let described =
+            self.consumer.admin().describe_topics(names).await.context("Failed to describe topics")?;
+        // A topic that was deleted just now is revoked next.
+        for (name, topic) in described {
+            if let Some(topic) = topic.ok().filter(|topic| topic.id != Default::default()) {
+                self.context.set_topic_id(&name, topic.id.to_string());
+            }
+        }
+        Ok(())
     }
 
     async fn revoke(&mut self, partitions: &[TopicPartition]) -> Result<(), Error> {

@@ -28,7 +28,7 @@ fn schema(shape: &Shape, name: &str) -> Json {
         }
         Shape::Scalar(Kind::Boolean) => "boolean".into(),
         Shape::Scalar(Kind::Int16 | Kind::Int32) => "int".into(),
-        Shape::Scalar(Kind::Int64) => "long".into(),
+        Shape::Scalar(Kind::Int64) | Shape::LargeInteger => "long".into(),
         Shape::Scalar(Kind::Float32) => "float".into(),
         Shape::Scalar(Kind::Float64) => "double".into(),
         Shape::Scalar(Kind::Bytes) => "bytes".into(),
@@ -42,17 +42,23 @@ fn schema(shape: &Shape, name: &str) -> Json {
     }
 }
 
-/// Avro's names have only letters, digits and underscores, and do not begin with a digit.
+/// Avro's names have only letters, digits and underscores, and do not begin with a digit. A changed one has
+/// the original as its `doc`.
 fn record_schema(fields: &[(String, Shape)], record: &str) -> Json {
     let mut list: Vec<Json> = Vec::new();
-    for (name, shape) in fields {
-        let mut name = name.replace(|c: char| !c.is_ascii_alphanumeric(), "_");
+    for (original, shape) in fields {
+        let mut name = original.replace(|c: char| !c.is_ascii_alphanumeric(), "_");
         while !name.starts_with(|c: char| !c.is_ascii_digit())
             || list.iter().any(|field| field["name"] == name)
         {
             name.insert(0, '_');
         }
-        list.push(json!({ "name": name, "type": ["null", schema(shape, &format!("{record}.{name}.Value"))], "default": null }));
+        let branches = json!(["null", schema(shape, &format!("{record}.{name}.Value"))]);
+        let mut field = json!({ "name": name, "type": branches, "default": null });
+        if name != *original {
+            field["doc"] = original.as_str().into();
+        }
+        list.push(field);
     }
     json!({ "type": "record", "name": record, "fields": list })
 }

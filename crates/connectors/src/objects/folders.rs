@@ -3,7 +3,7 @@
 use klamm_connect_api::config::{Config, ConfigDef, Setting};
 use klamm_connect_api::data::DateFormat;
 use klamm_connect_api::{Context, Error, Record};
-use object_store::path::{Path, PathPart};
+use object_store::path::PathPart;
 
 use crate::change::Typed;
 use crate::types::Kind;
@@ -63,13 +63,12 @@ impl Folders {
         if let Some(format) = &self.time_format {
             names.extend(format.format(self.time_ms(record)?).split('/').map(str::to_owned));
         }
-        let folder: Path = names.into_iter().map(PathPart::from).collect();
-        if folder.as_ref().len() > FOLDER_BYTES_MAX
-            || folder.parts().any(|name| name.as_ref().len() > NAME_BYTES_MAX)
-        {
+        let names: Vec<_> = names.into_iter().filter(|name| !name.is_empty()).map(escaped).collect();
+        let folder = names.join("/");
+        if folder.len() > FOLDER_BYTES_MAX || names.iter().any(|name| name.len() > NAME_BYTES_MAX) {
             return Err(Error::data("its partition.fields are too long for the name of a folder"));
         }
-        Ok(folder.into())
+        Ok(folder)
     }
 
     fn time_ms(&self, record: &Record) -> Result<i64, Error> {
@@ -81,5 +80,14 @@ impl Folders {
         ms.ok_or_else(|| {
             Error::data(format!("its field {path} holds no timestamp, ISO 8601 text or milliseconds"))
         })
+    }
+}
+
+/// Query engines refuse a whole table if the name of one folder has a second `=`.
+fn escaped(name: String) -> String {
+    let name = PathPart::from(name);
+    match name.as_ref().split_once('=') {
+        Some((field, value)) => format!("{field}={}", value.replace('=', "%3D")),
+        None => name.as_ref().to_owned(),
     }
 }

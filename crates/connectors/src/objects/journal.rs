@@ -27,12 +27,17 @@ pub(super) struct Journal {
     /// The number of the newest commit; 0 before the first.
     number: u64,
     newest: Commit,
+    /// The id that the next commit gets. Without one, the next task adopts the topic that it finds.
+    topic_id: Option<String>,
 }
 
 #[derive(Default, Serialize, Deserialize)]
 struct Commit {
     /// `None` leaves the position to the consumer group.
     next_offset: Option<i64>,
+    /// The topic that `next_offset` is an offset of.
+    #[serde(default)]
+    topic_id: Option<String>,
     /// Temporary names, each with its final path.
     files: Vec<(String, String)>,
 }
@@ -44,9 +49,25 @@ impl Journal {
         partition: &TopicPartition,
     ) -> Result<Self, Error> {
         let folder = Path::from_iter(["_journal", connector, &partition.to_string()]);
-        let mut journal = Self { store: Arc::clone(store), folder, number: 0, newest: Commit::default() };
+        let mut journal =
+            Self { store: Arc::clone(store), folder, number: 0, newest: Commit::default(), topic_id: None };
         journal.load().await.context(format!("could not recover {} in the object store", journal.folder))?;
         Ok(journal)
+    }
+
+    /// Ties the journal to a topic. Halts if its offset is one of another topic of the same name.
+    pub(super) fn claim(&mut self, topic_id: Option<String>) -> Result<(), Error> {
+        if let (Some(stored), Some(found)) = (&self.newest.topic_id, &topic_id)
+            && stored != found
+        {
+            return Err(Error::halt(format!(
+                "the offset in {} belongs to the topic with the id {stored}, and this topic has the id {found}: it was \
+                 made again, or is in another cluster. Stop the connector, reset or set its offsets, and resume it",
+                self.folder
+            )));
+        }
+        self.topic_id = topic_id.or_else(|| self.newest.topic_id.clone());
+        Ok(())
     }
 
     pub(super) fn next_offset(&self) -> Option<i64> {
@@ -82,7 +103,8 @@ impl Journal {
         next_offset: Option<i64>,
         files: Vec<(String, Vec<u8>)>,
     ) -> Result<(), Failure> {
-        let (number, mut commit) = (self.next_number(), Commit { next_offset, files: Vec::new() });
+        let (number, mut commit) =
+            (self.next_number(), Commit { next_offset, topic_id: self.topic_id.clone(), files: Vec::new() });
         if let Err(error) = self.stage(files, &mut commit).await {
             // On a full disk, the leftovers of each attempt would take the space that the next one needs.
             for (name, _) in &commit.files {

@@ -11,10 +11,12 @@ mod format;
 mod journal;
 #[cfg(feature = "parquet")]
 mod parquet;
+mod schemas;
 mod shape;
 mod store;
 
 use std::collections::BTreeMap;
+use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -24,11 +26,13 @@ use klamm_connect_api::{
     Context, Error, Offsets, SinkConnector, SinkConnectorContext, SinkRecord, SinkTask, SinkTaskContext,
     TopicPartition,
 };
-use object_store::ObjectStore;
+use object_store::path::Path;
+use object_store::{ObjectStore, ObjectStoreExt};
 
 use self::folders::Folders;
 use self::format::{Draft, Format};
 use self::journal::Journal;
+use self::schemas::Schemas;
 use self::shape::Shape;
 use self::store::Location;
 use crate::blocking;
@@ -102,6 +106,7 @@ pub(crate) struct ObjectTask {
     records_max: usize,
     wait_max: Duration,
     bytes_max: usize,
+    schemas: Schemas,
     journals: BTreeMap<TopicPartition, Journal>,
     buffers: BTreeMap<TopicPartition, Buffer>,
 }
@@ -118,9 +123,11 @@ struct Buffer {
 
 impl SinkTask for ObjectTask {
     async fn start(config: Config, context: SinkTaskContext) -> Result<Self, Error> {
+        let store = Location::new(&config)?.open().await?;
         Ok(Self {
+            schemas: Schemas::new(&store, &context),
             context,
-            store: Location::new(&config)?.open().await?,
+            store,
             format: Format::new(&config)?,
             folders: Folders::new(&config)?,
             records_max: config.get("flush.size")?,
@@ -133,7 +140,8 @@ impl SinkTask for ObjectTask {
 
     async fn open(&mut self, partitions: &[TopicPartition]) -> Result<(), Error> {
         for partition in partitions {
-            let journal = Journal::recover(&self.store, self.context.connector(), partition).await?;
+            let mut journal = Journal::recover(&self.store, self.context.connector(), partition).await?;
+            journal.claim(self.context.topic_id(&partition.topic))?;
             self.context.seek(journal.next_offset().map(|offset| (partition.clone(), offset)));
             self.journals.insert(partition.clone(), journal);
         }
@@ -204,7 +212,12 @@ impl ObjectTask {
         };
         let (format, mut files) = (self.format, Vec::new());
         for (folder, drafts) in buffer.drafts {
-            for draft in drafts {
+            for mut draft in drafts {
+                if format != Format::Json {
+                    self.schemas
+                        .conform(folder.split('/').next().unwrap_or(&folder), &mut draft.shape)
+                        .await?;
+                }
                 // With the commit's number, a reset of offsets cannot overwrite an older file.
                 let name = format!(
                     "{}+{}+{:010}+{}",
@@ -216,12 +229,22 @@ impl ObjectTask {
                 let bytes = blocking(move || format.encode(&draft))
                     .await?
                     .context(format!("could not encode {name}"))?;
-                files.push((format!("{folder}/{name}.{}", format.extension()), bytes));
+                files.push((free_path(&*self.store, &format!("{folder}/{name}"), format).await?, bytes));
             }
         }
         journal.commit(Some(buffer.next_offset), files).await?;
         self.context.request_commit();
         Ok(())
+    }
+}
+
+/// Another connector with this store counts its commits from 1 too, and publishing overwrites.
+async fn free_path(store: &dyn ObjectStore, stem: &str, format: Format) -> Result<String, Error> {
+    let path = format!("{stem}.{}", format.extension());
+    match store.head(&Path::parse(&path).context(format!("{path} is no path"))?).await {
+        Err(object_store::Error::NotFound { .. }) => Ok(path),
+        // If the store cannot tell, a name of its own is safe too.
+        _ => Ok(format!("{stem}+{:016x}.{}", RandomState::new().hash_one(stem), format.extension())),
     }
 }
 

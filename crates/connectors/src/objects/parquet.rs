@@ -44,6 +44,7 @@ fn field(name: &str, shape: &Shape) -> Result<Arc<Type>> {
     let group = Type::group_type_builder(name).with_repetition(Repetition::OPTIONAL);
     Ok(Arc::new(match shape {
         Shape::Unknown => primitive(name, Kind::Text)?,
+        Shape::LargeInteger => primitive(name, Kind::Int64)?,
         Shape::Scalar(kind) => primitive(name, *kind)?,
         Shape::Struct(fields) => group
             .with_fields(fields.iter().map(|(name, shape)| field(name, shape)).collect::<Result<_>>()?)

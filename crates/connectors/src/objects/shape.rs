@@ -5,6 +5,7 @@
 
 use klamm_connect_api::Error;
 use klamm_connect_api::data::{DAY_MS, Schema, Type, Value};
+use serde::{Deserialize, Serialize};
 
 use crate::change::Typed;
 use crate::limits::MERGED_FIELDS_MAX;
@@ -13,12 +14,25 @@ use crate::types::Kind;
 /// The digits of a decimal whose schema names none: the most that query engines read.
 pub(super) const PRECISION: i32 = 38;
 
+#[derive(Clone, PartialEq)]
 pub(super) enum Shape {
     /// Only nulls were seen. They are stored as text.
     Unknown,
     Scalar(Kind),
+    /// Integers of 64 bits, of which a double would change at least one.
+    LargeInteger,
     List(Box<Shape>),
     Struct(Vec<(String, Shape)>),
+}
+
+/// A shape without its parts, as it is stored. A struct has the count of its fields.
+#[derive(Serialize, Deserialize)]
+enum Node {
+    Unknown,
+    Scalar(Kind),
+    LargeInteger,
+    List,
+    Struct(usize),
 }
 
 impl Shape {
@@ -29,6 +43,10 @@ impl Shape {
             // JSON writes the same field as 10 and as 10.5.
             (Self::Scalar(Kind::Int64 | Kind::Float64), Self::Scalar(Kind::Int64 | Kind::Float64)) => true,
             (Self::Scalar(ours), Self::Scalar(theirs)) => ours == theirs,
+            (
+                Self::LargeInteger | Self::Scalar(Kind::Int64),
+                Self::LargeInteger | Self::Scalar(Kind::Int64),
+            ) => true,
             (Self::List(ours), Self::List(theirs)) => ours.admits(theirs),
             (Self::Struct(ours), Self::Struct(theirs)) => theirs.iter().all(|(name, shape)| {
                 ours.iter()
@@ -42,7 +60,7 @@ impl Shape {
     /// Adds the fields of a shape that `self` admits.
     pub(super) fn merge(&mut self, other: Self) {
         match (self, other) {
-            (unknown @ Self::Unknown, other) => *unknown = other,
+            (ours @ Self::Unknown, other) | (ours, other @ Self::LargeInteger) => *ours = other,
             (Self::Scalar(ours), Self::Scalar(Kind::Float64)) => *ours = Kind::Float64,
             (Self::List(ours), Self::List(theirs)) => ours.merge(*theirs),
             (Self::Struct(ours), Self::Struct(theirs)) => {
@@ -55,6 +73,60 @@ impl Shape {
             }
             _ => {}
         }
+    }
+
+    /// Returns the path of a field that is an integer here and a double in `merged`, a merge of this shape.
+    pub(super) fn first_widened(&self, merged: &Self) -> Option<String> {
+        match (self, merged) {
+            (Self::Scalar(Kind::Int64), Self::Scalar(Kind::Float64)) => Some(String::new()),
+            (Self::List(ours), Self::List(theirs)) => ours.first_widened(theirs),
+            (Self::Struct(ours), Self::Struct(theirs)) => {
+                ours.iter().zip(theirs).find_map(|((name, ours), (_, theirs))| {
+                    Some(format!(".{name}{}", ours.first_widened(theirs)?))
+                })
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns the shape as a JSON list in which each struct and list precedes its parts. It is flat, since
+    /// records may be nested deeper than a JSON parser follows.
+    pub(super) fn to_stored(&self) -> serde_json::Result<Vec<u8>> {
+        let (mut nodes, mut rest) = (Vec::new(), vec![("", self)]);
+        while let Some((name, shape)) = rest.pop() {
+            let node = match shape {
+                Self::Unknown => Node::Unknown,
+                Self::Scalar(kind) => Node::Scalar(*kind),
+                Self::LargeInteger => Node::LargeInteger,
+                Self::List(items) => {
+                    rest.push(("", items));
+                    Node::List
+                }
+                Self::Struct(fields) => {
+                    rest.extend(fields.iter().rev().map(|(name, shape)| (name.as_str(), shape)));
+                    Node::Struct(fields.len())
+                }
+            };
+            nodes.push((name, node));
+        }
+        serde_json::to_vec(&nodes)
+    }
+
+    pub(super) fn from_stored(bytes: &[u8]) -> Option<Self> {
+        let mut done: Vec<(String, Self)> = Vec::new();
+        for (name, node) in serde_json::from_slice::<Vec<(String, Node)>>(bytes).ok()?.into_iter().rev() {
+            let shape = match node {
+                Node::Unknown => Self::Unknown,
+                Node::Scalar(kind) => Self::Scalar(kind),
+                Node::LargeInteger => Self::LargeInteger,
+                Node::List => Self::List(Box::new(done.pop()?.1)),
+                Node::Struct(count) => {
+                    Self::Struct(done.drain(done.len().checked_sub(count)?..).rev().collect())
+                }
+            };
+            done.push((name, shape));
+        }
+        done.pop().filter(|_| done.is_empty()).map(|(_, shape)| shape)
     }
 
     /// A map with a schema has data for keys, so it is stored as JSON text.
@@ -95,8 +167,13 @@ fn of_value(field: Typed<'_>) -> Result<(Shape, Value), Error> {
         }
         _ => {
             let kind = field.schema.map_or(guessed, Kind::of_schema);
+            let is_large = |number: i64| number as f64 as i128 != i128::from(number);
             Ok((
-                Shape::Scalar(kind),
+                if kind == Kind::Int64 && field.value.as_i64().is_some_and(is_large) {
+                    Shape::LargeInteger
+                } else {
+                    Shape::Scalar(kind)
+                },
                 stored(kind, field).ok_or_else(|| Error::data(format!("the value is no {kind:?}")))?,
             ))
         }
@@ -128,6 +205,8 @@ fn stored(kind: Kind, field: Typed<'_>) -> Option<Value> {
         Kind::Float64 => value.as_f64()?.into(),
         Kind::Text | Kind::Numeric | Kind::Json | Kind::Uuid => field.text().into(),
         Kind::Bytes => value.as_bytes()?.into(),
+        // Infinite dates have no count of microseconds.
+        Kind::Date if matches!(value, Value::Int32(_)) => value.clone(),
         Kind::Date => Value::Int32(kind.micros(value)?.div_euclid(DAY_MS * 1000) as i32),
         Kind::Time | Kind::Timestamp | Kind::Instant => kind.micros(value)?.into(),
         Kind::Decimal { precision, scale } => {

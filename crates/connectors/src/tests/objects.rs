@@ -102,3 +102,77 @@ async fn nested_records_share_a_file_until_their_types_conflict() {
         [j!({ "a": null, "b_c": null }), j!({ "a": [[1.0, null], [], [2.5]], "b_c": { "d": true } })]
     );
 }
+
+async fn open_topic(folder: &Path, topic_id: &str) -> Result<ObjectTask, Error> {
+    let (context, settings) =
+        (SinkTaskContext::detached(), format!("store.url={} & flush.size=1", folder.display()));
+    context.set_topic_id("t", topic_id.to_owned());
+    let mut task = ObjectTask::start(config(ObjectSink::config(), &settings), context).await?;
+    task.open(&[TopicPartition::new("t", 0)]).await.map(|()| task)
+}
+
+#[tokio::test]
+async fn a_journal_adopts_its_first_topic_and_halts_at_another_until_it_is_reset() {
+    let folder = tempfile::tempdir().unwrap();
+    let (journal, partition) = (folder.path().join("_journal/test/t-0"), TopicPartition::new("t", 0));
+    fs::create_dir_all(&journal).unwrap();
+    fs::write(journal.join("00000000000000000001.commit"), r#"{"next_offset":3,"files":[]}"#).unwrap();
+    let mut task = open_topic(folder.path(), "first").await.unwrap();
+    assert_eq!(task.pre_commit([(partition.clone(), 9)].into()).await.unwrap()[&partition], 3);
+    task.put(records(3, j!([1]))).await.unwrap();
+    assert!(open_topic(folder.path(), "second").await.is_err_and(|error| error.is_halt()));
+
+    let settings =
+        config(ObjectSink::config(), &format!("name=test & store.url={}", folder.path().display()));
+    ObjectSink::alter_offsets(settings.settings(), &[(partition, None)].into()).await.unwrap();
+    open_topic(folder.path(), "second").await.unwrap();
+}
+
+#[tokio::test]
+async fn the_files_of_another_journal_are_not_overwritten() {
+    let folder = tempfile::tempdir().unwrap();
+    for value in [1, 2] {
+        open_topic(folder.path(), "id").await.unwrap().put(records(0, j!([value]))).await.unwrap();
+        fs::remove_dir_all(folder.path().join("_journal")).unwrap();
+    }
+    let mut files = contents(&folder.path().join("t"));
+    files.sort();
+    assert_eq!(files.concat(), b"1\n2\n");
+}
+
+#[tokio::test]
+async fn a_folder_has_one_equals_sign() {
+    let folder = tempfile::tempdir().unwrap();
+    let (mut task, _) = open(folder.path(), "flush.size=1 & partition.fields=p").await;
+    task.put(records(0, j!([{ "p": "x=y%" }]))).await.unwrap();
+    assert!(folder.path().join("t/p=x%3Dy%25").is_dir());
+}
+
+#[cfg(feature = "avro")]
+#[tokio::test]
+async fn files_keep_the_fields_and_types_of_earlier_tasks_or_the_status_says_otherwise() {
+    let folder = tempfile::tempdir().unwrap();
+    let settings = format!("store.url={} & flush.size=1 & format=avro", folder.path().display());
+    let steps = [
+        (j!({ "ä": 0.5, "ö": { "n": [1] } }), j!({ "_": 0.5, "__": { "n": [1] } }), ""),
+        (j!({ "ä": 10 }), j!({ "_": 10.0, "__": null }), ""),
+        (j!({ "ö": { "n": [0.5] } }), j!({ "_": null, "__": { "n": [0.5] } }), "t.ö.n is an integer"),
+        (
+            j!({ "ä": 9_007_199_254_740_993_i64 }),
+            j!({ "_": 9_007_199_254_740_993_i64 }),
+            "a file of t has other types",
+        ),
+    ];
+    for ((value, stored, warning), offset) in steps.into_iter().zip(0..) {
+        let context = SinkTaskContext::detached();
+        let mut task =
+            ObjectTask::start(config(ObjectSink::config(), &settings), context.clone()).await.unwrap();
+        task.open(&[TopicPartition::new("t", 0)]).await.unwrap();
+        task.put(records(offset, j!([value]))).await.unwrap();
+        let file = contents(&folder.path().join("t")).pop().unwrap();
+        let row = apache_avro::Reader::new(&file[..]).unwrap().next().unwrap().unwrap();
+        assert_eq!(serde_json::Value::try_from(row).unwrap(), stored);
+        let warnings = context.warnings().messages().concat();
+        assert!(warnings.starts_with(warning) && warnings.is_empty() == warning.is_empty(), "{warnings}");
+    }
+}
