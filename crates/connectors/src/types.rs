@@ -120,7 +120,7 @@ impl Kind {
     /// Reads the text that a database prints in UTC; `None` if it is no value of this kind.
     pub(crate) fn parse(self, text: &str) -> Option<Value> {
         Some(match (self, text) {
-            (Self::Boolean, _) => Value::Boolean(!matches!(text, "f" | "false" | "0")),
+            (Self::Boolean, _) => Value::Boolean(parse_truth(text)?),
             (Self::Int16, _) => Value::Int16(text.parse().ok()?),
             (Self::Int32, _) => Value::Int32(text.parse().ok()?),
             (Self::Int64, _) => Value::Int64(text.parse().ok()?),
@@ -186,6 +186,16 @@ pub(crate) fn clock_text(us: i64) -> String {
     format!("{sign}{:02}:{:02}:{:02}.{:06}", seconds / 3600, seconds / 60 % 60, seconds % 60, us % 1_000_000)
 }
 
+/// SQLite keeps any text or number in a column that is declared as boolean.
+fn parse_truth(text: &str) -> Option<bool> {
+    let is_any = |words: [&str; 5]| words.iter().any(|word| word.eq_ignore_ascii_case(text));
+    match text {
+        _ if is_any(["t", "true", "y", "yes", "on"]) => Some(true),
+        _ if is_any(["f", "false", "n", "no", "off"]) => Some(false),
+        _ => text.parse::<i64>().ok().map(|number| number != 0),
+    }
+}
+
 fn parse_micros(text: &str) -> Option<i64> {
     if text.ends_with("infinity") {
         return Some(if text.starts_with('-') { MINUS_INFINITY_US } else { INFINITY_US });
@@ -194,7 +204,13 @@ fn parse_micros(text: &str) -> Option<i64> {
     let (date, time) = bare.split_once([' ', 'T']).unwrap_or((bare, "0:0:0"));
     let [year, month, day] = three_numbers(date, '-')?;
     let year = if text.ends_with(" BC") { 1 - year } else { year };
-    ms_from_civil(year, month, day, [0; 4]).checked_mul(1000)?.checked_add(parse_time(time)?)
+    let ms = ms_from_civil(year, month, day, [0; 4]);
+    // MySQL takes dates such as 2021-00-00, which would count on into another year.
+    let civil = civil_from_ms(ms);
+    if (i64::from(civil.month), i64::from(civil.day)) != (month, day) {
+        return None;
+    }
+    ms.checked_mul(1000)?.checked_add(parse_time(time)?)
 }
 
 fn parse_time(text: &str) -> Option<i64> {

@@ -2,12 +2,14 @@
 //!
 //! Bytes are written in Base64, dates and times in ISO 8601, decimals as numbers with all their digits.
 
+use std::borrow::Cow;
+
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde::{Serialize, Serializer};
 use serde_json::Value as Json;
 use serde_json::value::RawValue;
 
-use super::{Value, civil_from_ms};
+use super::{Digits, Value, civil_from_ms};
 use crate::Error;
 
 /// Returns the value as JSON text.
@@ -25,11 +27,49 @@ pub fn to_json(value: &Value) -> Json {
     serde_json::to_value(value).unwrap_or_default()
 }
 
-/// Parses one JSON document.
+/// Parses one JSON document. A number that neither an integer nor a double of 64 bits holds becomes a string.
 pub fn from_slice(bytes: &[u8]) -> Result<Value, Error> {
-    serde_json::from_slice(bytes)
+    serde_json::from_slice(&with_long_numbers_quoted(bytes))
         .map(from_json)
         .map_err(|error| Error::data(format!("invalid JSON: {error}")))
+}
+
+/// Returns JSON text with quotes around each number that a parser would change, so that its digits survive.
+pub fn with_long_numbers_quoted(json: &[u8]) -> Cow<'_, [u8]> {
+    let (mut quoted, mut copied, mut at) = (Vec::new(), 0, 0);
+    while let Some(&byte) = json.get(at) {
+        let start = at;
+        at += 1;
+        if byte == b'"' {
+            while json.get(at).is_some_and(|byte| *byte != b'"') {
+                at += if json[at] == b'\\' { 2 } else { 1 };
+            }
+            at += 1;
+        } else if byte == b'-' || byte.is_ascii_digit() {
+            at += json[at..]
+                .iter()
+                .take_while(|it| matches!(it, b'0'..=b'9' | b'.' | b'e' | b'E' | b'+' | b'-'))
+                .count();
+            // In quotes, a number would be a valid name of a member.
+            if is_long(&json[start..at]) && !json[at..].trim_ascii_start().starts_with(b":") {
+                quoted.extend([&json[copied..start], b"\"", &json[start..at], b"\""].concat());
+                copied = at;
+            }
+        }
+    }
+    if copied == 0 { Cow::Borrowed(json) } else { Cow::Owned([&quoted, &json[copied..]].concat()) }
+}
+
+fn is_long(token: &[u8]) -> bool {
+    if token.len() <= f64::DIGITS as usize && !token.iter().any(|byte| matches!(byte, b'e' | b'E')) {
+        return false;
+    }
+    serde_json::from_slice::<&RawValue>(token).map(RawValue::get).is_ok_and(|text| {
+        match text.contains(['.', 'e', 'E']) {
+            true => Digits::parse(text).is_none_or(|digits| !digits.fits_f64()),
+            false => text.parse::<i64>().is_err(),
+        }
+    })
 }
 
 /// Converts a JSON tree: objects become maps, numbers become integers or floats of 64 bits.
@@ -88,6 +128,46 @@ impl Serialize for Value {
                 .map_err(serde::ser::Error::custom)?
                 .serialize(out),
             _ => to_unquoted(self).serialize(out),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use klamm_random::Random;
+
+    use super::*;
+
+    #[test]
+    fn numbers_keep_their_digits() {
+        let read = |text: &str| from_slice(text.as_bytes()).map(|value| to_string(&value));
+        for long in
+            ["99999999999999.99", "-12345678901234567890123", "1234.123456789012345678", "1e400", "1e-400"]
+        {
+            assert_eq!(
+                read(&format!(r#"["\"{long}",{long}]"#)).unwrap(),
+                format!(r#"["\"{long}","{long}"]"#)
+            );
+        }
+        assert_eq!(
+            read("[9007199254740993,0.10000000000000001,1e2,true]").unwrap(),
+            "[9007199254740993,0.1,100.0,true]"
+        );
+    }
+
+    #[test]
+    fn quoting_makes_no_text_valid_or_invalid() {
+        const PARTS: [&str; 12] =
+            ["[", "]", "{", "}", ":", ",", "\"", "\\", "-", ".", "0", "99999999999999999999"];
+        let mut random = Random::new(1);
+        for _ in 0..20_000 {
+            let count = 1 + random.next_u64() % 6;
+            let text: String = (0..count).map(|_| PARTS[random.next_u64() as usize % PARTS.len()]).collect();
+            assert_eq!(
+                from_slice(text.as_bytes()).is_ok(),
+                serde_json::from_str::<Json>(&text).is_ok(),
+                "{text}"
+            );
         }
     }
 }

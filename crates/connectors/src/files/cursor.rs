@@ -1,9 +1,10 @@
 //! The reading position in one file.
 //!
-//! A position comes with a hash of the bytes before it, which each read checks. If they differ, the file was
-//! truncated or its inode was reused, and it is read from the start.
+//! A position comes with hashes of the bytes before it and of the file's first bytes, which each read checks.
+//! If they differ, the file was truncated or overwritten or its inode was reused, and it is read from the start.
 
 use std::fs::File;
+use std::hash::Hasher;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -20,6 +21,8 @@ use crate::limits::{BATCH_BYTES, TEXT_BYTES_MAX};
 
 /// Bytes before a position that its hash covers.
 const HASHED_BYTES: u64 = 256;
+/// The most bytes at a file's start that the other hash covers.
+const START_BYTES: u64 = 64 << 10;
 
 /// How all files of a source are read.
 pub(super) struct Rules {
@@ -46,6 +49,8 @@ pub(super) struct Cursor {
     lines: u64,
     /// `None` at a position that a user has set.
     hash: Option<i64>,
+    /// The hash of the file's start, up to the position.
+    start_hash: Option<i64>,
     /// Known once the head of the file was read.
     layout: Option<(Encoding, Syntax)>,
 }
@@ -59,6 +64,7 @@ impl Cursor {
             position: count("position"),
             lines: count("lines"),
             hash: number("hash"),
+            start_hash: number("start_hash"),
             ..Self::default()
         }
     }
@@ -67,7 +73,10 @@ impl Cursor {
     pub(super) fn fits(&self, file: &File) -> io::Result<bool> {
         let size = self.position.min(HASHED_BYTES);
         let before = read_at(file, self.position - size, size as usize)?;
-        Ok(before.len() as u64 == size && self.hash.is_none_or(|known| known == hash(&before)))
+        let start = read_at(file, 0, self.position.min(START_BYTES) as usize)?;
+        Ok(before.len() as u64 == size
+            && self.hash.is_none_or(|known| known == hash(&before))
+            && self.start_hash.is_none_or(|known| known == i64::from(XxHash32::oneshot(0, &start))))
     }
 
     /// Appends one batch to `records`, also if it then fails. Returns whether the file has more.
@@ -81,6 +90,7 @@ impl Cursor {
         if !self.fits(file)? {
             tracing::info!("{} was truncated or replaced; reading it from the start", self.path.display());
             (self.position, self.lines, self.hash, self.layout) = (0, 0, None, None);
+            self.start_hash = None;
         }
         if self.layout.is_none() || self.position == 0 {
             self.layout = self.read_head(file, rules)?;
@@ -98,9 +108,13 @@ impl Cursor {
                 size *= 4;
                 continue;
             }
+            let (first, mut start_hasher) = (read_at(file, 0, START_BYTES as usize)?, XxHash32::with_seed(0));
             for entry in entries {
                 end += encoding.size_in_file(entry.0);
                 (self.position, self.hash) = (start + end as u64, Some(hash(&bytes[..end])));
+                let hashed = start_hasher.total_len() as usize;
+                start_hasher.write(&first[hashed..first.len().min(self.position as usize)]);
+                self.start_hash = Some(start_hasher.finish_32().into());
                 records.extend(self.record(entry, rules)?);
             }
             self.layout = Some((encoding, syntax));
@@ -136,6 +150,7 @@ impl Cursor {
         let end = mark_size + encoding.size_in_file(head);
         if self.position < end as u64 {
             (self.position, self.lines, self.hash) = (end as u64, line_ends(head), Some(hash(&bytes[..end])));
+            self.start_hash = Some(XxHash32::oneshot(0, &bytes[..end.min(START_BYTES as usize)]).into());
         }
         Ok(Some((encoding, syntax)))
     }
@@ -169,6 +184,7 @@ impl Cursor {
             ("position", position),
             ("lines", lines),
             ("hash", self.hash.into()),
+            ("start_hash", self.start_hash.into()),
         ]);
         Ok(Some(record.at(self.partition.clone(), offset)))
     }

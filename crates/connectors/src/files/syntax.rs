@@ -47,7 +47,9 @@ impl Syntax {
             }
             Self::Csv { delimiter, columns } => {
                 let mut entries: Vec<_> = rows(text, *delimiter, is_final)
-                    .map(|(raw, row)| (raw, row_value(columns, &row)))
+                    .map(|(raw, row)| {
+                        (raw, check_quotes(raw, *delimiter).and_then(|()| row_value(columns, &row)))
+                    })
                     .collect();
                 let rest = &text[entries.iter().map(|(raw, _)| raw.len()).sum::<usize>()..];
                 if is_final && !rest.trim_ascii().is_empty() {
@@ -74,6 +76,27 @@ fn rows(text: &[u8], delimiter: u8, is_final: bool) -> impl Iterator<Item = (&[u
         let end = reader.position().byte() as usize;
         (is_read && end < text.len() + tail.len()).then(|| (&text[start..end.min(text.len())], row))
     })
+}
+
+/// The parser takes text after a closing quote as more of the field. But that quote may be rows after a stray
+/// opening one, and then these rows would become one.
+fn check_quotes(mut rest: &[u8], delimiter: u8) -> Result<(), Error> {
+    let ends_field = |byte: &u8| [delimiter, b'\r', b'\n'].contains(byte);
+    while !rest.is_empty() {
+        let is_quoted = rest[0] == b'"';
+        // A doubled quote closes the field and opens it again.
+        while let [b'"', inner @ ..] = rest {
+            rest = inner.iter().position(|byte| *byte == b'"').map_or(&[], |end| &inner[end + 1..]);
+        }
+        let end = rest.iter().position(ends_field).unwrap_or(rest.len());
+        if is_quoted && !rest[..end].trim_ascii().is_empty() {
+            return Err(Error::data(
+                "text follows a closing quote; a quote within a quoted field has to be doubled",
+            ));
+        }
+        rest = rest.get(end + 1..).unwrap_or_default();
+    }
+    Ok(())
 }
 
 /// Chooses the delimiter that gives the first row the most columns; the comma wins a tie. The second row

@@ -120,8 +120,8 @@ impl Poller {
         if body.is_empty() {
             return Ok(Vec::new());
         }
-        let mut document: Json =
-            serde_json::from_slice(without_mark(body)).context("the response is no JSON")?;
+        let mut document: Json = serde_json::from_slice(&json::with_long_numbers_quoted(without_mark(body)))
+            .context("the response is no JSON")?;
         match document.pointer_mut(&self.records_pointer).map(Json::take) {
             None => Err(Error::data(format!(
                 "the response has nothing at records.pointer {}",

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use klamm_connect_api::config::{Config, ConfigDef, Setting};
 use klamm_connect_api::data::{Map, Schema, Struct, Value, json};
-use klamm_connect_api::{Context, Error, Outbox, Reader, SourceRecord, SourceTaskContext};
+use klamm_connect_api::{Context, Error, Outbox, Reader, SourceRecord, SourceTaskContext, Warnings};
 
 use super::database::{Cells, Database, Rows};
 use super::dialect::{Dialect, TableName};
@@ -29,6 +29,8 @@ struct Feed {
     partition: Map,
     /// The last row's values by role, as the database printed them.
     offset: Map,
+    /// MySQL's `FLOAT` columns, once a row has shown them.
+    floats: Vec<String>,
 }
 
 impl Reader for SqlSource {
@@ -89,6 +91,9 @@ impl Reader for SqlSource {
         let mut feeds = std::mem::take(&mut self.feeds);
         for feed in &mut feeds {
             feed.offset = context.offset(&feed.partition).await?.unwrap_or_default();
+            self.warn_of_nulls(feed, context.warnings())
+                .await
+                .context(format!("could not read {}", feed.name))?;
         }
         loop {
             let mut has_more = false;
@@ -112,6 +117,7 @@ fn feeds(config: &Config, dialect: Dialect) -> Result<Vec<Feed>, Error> {
         topic: topic_name(topic),
         partition: Map::from([(kind, name.into())]),
         offset: Map::new(),
+        floats: Vec::new(),
     };
     match config.get::<Option<String>>("query")? {
         None if !tables.is_empty() => Ok(tables
@@ -133,7 +139,8 @@ fn feeds(config: &Config, dialect: Dialect) -> Result<Vec<Feed>, Error> {
 impl SqlSource {
     async fn page(&mut self, feed: &mut Feed) -> Result<Vec<SourceRecord>, Error> {
         let dialect = self.database.dialect;
-        let mut page = self.database.query(self.select(feed)).await?;
+        let condition = self.next_page(feed);
+        let mut page = self.fetch(feed, &condition).await?;
         let Some(last) = page.rows.last() else { return Ok(Vec::new()) };
         let offset = self.offset(&page.columns, last);
         if offset.len() < self.order.len() {
@@ -144,9 +151,8 @@ impl SqlSource {
             && page.rows.len() == self.page_size
         {
             page.rows.retain(|row| self.offset(&page.columns, row) != offset);
-            let query =
-                format!("SELECT * FROM {} WHERE {} = {}", feed.from, dialect.name(column), self.bound(time));
-            page.rows.extend(self.database.query(query).await?.rows);
+            let condition = format!("{} = {}", dialect.name(column), self.bound(time));
+            page.rows.extend(self.fetch(feed, &condition).await?.rows);
         }
         let mut records: Vec<_> = structs(dialect, page)?
             .into_iter()
@@ -158,7 +164,45 @@ impl SqlSource {
         Ok(records)
     }
 
-    fn select(&self, feed: &Feed) -> String {
+    async fn warn_of_nulls(&mut self, feed: &Feed, warnings: &Warnings) -> Result<(), Error> {
+        let (name, column) = (&feed.name, self.database.dialect.name(&self.order[0].1));
+        let query = format!("SELECT 1 FROM {} WHERE {column} IS NULL LIMIT 1", feed.from);
+        if !self.database.query(query).await?.rows.is_empty() {
+            warnings.set(name, &format!("{name} has rows in which {column} is null; they are not read"));
+        }
+        Ok(())
+    }
+
+    /// Returns the rows for the text after `WHERE`. MySQL prints a `FLOAT` with six digits, so each is also
+    /// selected as a double, which takes its place.
+    async fn fetch(&mut self, feed: &mut Feed, condition: &str) -> Result<Rows, Error> {
+        let dialect = self.database.dialect;
+        loop {
+            let doubles: String =
+                feed.floats.iter().map(|name| format!(", {} + 0e0", dialect.name(name))).collect();
+            let mut page = self
+                .database
+                .query(format!("SELECT *{doubles} FROM {} WHERE {condition}", feed.from))
+                .await?;
+            if dialect != Dialect::MySql || page.rows.is_empty() {
+                return Ok(page);
+            }
+            let width = page.columns.len() - feed.floats.len();
+            page.columns.truncate(width);
+            let places: Vec<_> = (0..width).filter(|place| page.columns[*place].1 == "FLOAT").collect();
+            let floats: Vec<_> = places.iter().map(|place| page.columns[*place].0.clone()).collect();
+            if floats == feed.floats {
+                for row in &mut page.rows {
+                    places.iter().zip(row.split_off(width)).for_each(|(place, double)| row[*place] = double);
+                }
+                return Ok(page);
+            }
+            feed.floats = floats;
+        }
+    }
+
+    /// Returns the text after `WHERE` for the rows that follow the feed's offset.
+    fn next_page(&self, feed: &Feed) -> String {
         let dialect = self.database.dialect;
         let columns: Vec<_> = self.order.iter().map(|(_, column)| dialect.name(column)).collect();
         let bounds: Vec<_> = self
@@ -176,12 +220,7 @@ impl SqlSource {
         if self.order[0].0 == "timestamp" {
             condition = format!("{condition} AND {}", dialect.is_older(first, self.delay_seconds));
         }
-        format!(
-            "SELECT * FROM {} WHERE {condition} ORDER BY {} LIMIT {}",
-            feed.from,
-            columns.join(", "),
-            self.page_size
-        )
+        format!("{condition} ORDER BY {} LIMIT {}", columns.join(", "), self.page_size)
     }
 
     fn bound(&self, value: &Value) -> String {

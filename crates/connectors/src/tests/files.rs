@@ -106,3 +106,31 @@ async fn a_title_is_not_taken_for_the_header() {
         source::<FileSource>(&format!("file={}/a & format=csv", folder.path().display()), &[]).await;
     assert_fails(take(&mut task, 1).await, "skip.lines");
 }
+
+#[tokio::test]
+async fn an_export_that_is_overwritten_is_read_again_and_one_that_grows_is_not() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let export =
+        |price, count| fs::write(file.path(), format!("{price}\n{}", "item\n".repeat(count))).unwrap();
+    let settings = format!("file={}", file.path().display());
+    export(10, 100);
+    let mut first = take(&mut source::<FileSource>(&settings, &[]).await, 101).await.unwrap();
+    export(12, 100);
+    assert_eq!(texts(&take(&mut source::<FileSource>(&settings, &first).await, 101).await.unwrap())[0], "12");
+
+    export(10, 101);
+    assert_eq!(texts(&take(&mut source::<FileSource>(&settings, &first).await, 1).await.unwrap()), ["item"]);
+    // An offset without the hash of the start is believed.
+    first[100].source_offset.remove("start_hash").unwrap();
+    assert_eq!(texts(&take(&mut source::<FileSource>(&settings, &first).await, 1).await.unwrap()), ["item"]);
+}
+
+#[tokio::test]
+async fn a_stray_quote_does_not_join_rows() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(file.path(), "id,title\n0,\"a\"\"\n\"\r\n0,7\" b\n1,\"Heroes\n2,plain\n3,12\" single\n")
+        .unwrap();
+    let mut task = source::<FileSource>(&format!("file={} & format=csv", file.path().display()), &[]).await;
+    assert_eq!(take(&mut task, 2).await.unwrap().len(), 2);
+    assert_fails(take(&mut task, 1).await, "line 5: text follows a closing quote");
+}

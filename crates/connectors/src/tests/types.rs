@@ -42,3 +42,13 @@ fn text_with_a_foreign_character_is_refused() {
         }
     }
 }
+
+#[test]
+fn dates_and_truths_are_not_guessed() {
+    for text in ["2021-00-00", "1980-05-00", "2023-02-29", "2023-13-01 00:00:00"] {
+        assert_eq!([Kind::Date.parse(text), Kind::Timestamp.parse(text)], [None, None], "{text}");
+    }
+    let truth = |text| Kind::Boolean.parse(text).and_then(|value| value.as_bool());
+    assert_eq!(["False", "N", "0", "TRUE", "-1"].map(truth), [false, false, false, true, true].map(Some));
+    assert_eq!(["", "maybe"].map(truth), [None, None]);
+}
