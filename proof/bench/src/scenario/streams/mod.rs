@@ -13,7 +13,6 @@ use self::topics::Topics;
 use super::Goal::{AtLeast, AtMost};
 use super::{Figures, Metric, Run, Scenario, Stage};
 use crate::failure::{Failure, Result};
-use crate::target::Target;
 
 /// Chunks of input before the count begins, so that the JVM has compiled its code and the stores are filled.
 const WARM_UP_CHUNKS: u64 = 3;
@@ -53,19 +52,17 @@ fn process(stage: &Stage<'_>, workload: Workload) -> Result<Figures> {
     let topics = Topics::create(stage, PARTITIONS, &["input", "other", "output"])?;
     let chunks = WARM_UP_CHUNKS + COUNTED_CHUNKS;
     workload.send(&topics, 0..WARM_UP_CHUNKS * CHUNK)?;
-    let mut application = Application::start(stage, &topics, workload, "")?;
+    // After the pause below, Kafka Streams remembers a lag of zero for one side of a join. Unless it waits, it
+    // runs ahead on the other side and misses pairs.
+    let settings = if matches!(workload, Workload::StreamJoin) { "max.task.idle.ms=2000\n" } else { "" };
+    let mut application = Application::start(stage, &topics, workload, settings)?;
     application.wait_until(|| topics.is_processed())?;
     application.while_stopped(|| workload.send(&topics, WARM_UP_CHUNKS * CHUNK..chunks * CHUNK))?;
     let before = application.cpu_seconds()?;
     application.wait_until(|| topics.is_processed())?;
     let figures =
         [(COUNTED_CHUNKS * CHUNK) as f64 / (application.cpu_seconds()? - before), application.peak_mib()?];
-    let (accounted, sent) = (workload.accounted(&topics)?, chunks * CHUNK);
-    // Kafka Streams misses 3 to 4 % of the pairs in this run, which only saves it work.
-    let may_miss = matches!((stage.target, workload), (Target::Kafka, Workload::StreamJoin));
-    if !may_miss || accounted < sent * 9 / 10 {
-        expect("records that the output accounts for", accounted, sent)?;
-    }
+    expect("records that the output accounts for", workload.accounted(&topics)?, chunks * CHUNK)?;
     Ok(Figures::new(figures))
 }
 
