@@ -39,7 +39,8 @@ pub(super) fn console(stage: &Stage<'_>) -> Verdict {
     expect_none(&stage.tool(TOOL, &format!("--bootstrap-server {bootstrap} --list"))?, &["workers"])
 }
 
-/// Each round kills a node and a consumer at work. Every record must be delivered and finished.
+/// Each round kills a node and a consumer at work. Every record must be delivered and finished, and no
+/// acknowledgement that succeeded may be forgotten.
 pub(super) fn under_fire(stage: &Stage<'_>) -> Verdict {
     only_in_full(stage)?;
     let mut cluster = start(stage, NODES)?;
@@ -79,8 +80,14 @@ pub(super) fn under_fire(stage: &Stage<'_>) -> Verdict {
         (0..count).find(|number| !distinct.contains(number)),
         None,
     )?;
+    let (acknowledged, mut once) = (acknowledgements(&consumers)?, BTreeSet::new());
+    let again = acknowledged.iter().find(|place| !once.insert(**place));
+    expect_equal("the first partition and offset that was acknowledged twice", again, None)?;
+    // Only the acknowledgements that were under way at a kill can go unreported.
+    expect_equal("most acknowledgements reported", acknowledged.len() > count / 2, true)?;
     stage.report(format!(
-        "{count} records were finished in {} deliveries, through {NODES} kills of nodes and of consumers",
+        "{count} records were finished in {} deliveries and none twice, through {NODES} kills of nodes and of \
+         consumers",
         delivered.len()
     ))
 }
@@ -103,4 +110,20 @@ fn deliveries(consumers: &[Application]) -> Verdict<Vec<usize>> {
     let outputs = consumers.iter().map(Application::output).collect::<Verdict<Vec<_>>>()?;
     let number = |line| serde_json::from_str::<Value>(line).ok()?["value"].as_str()?.parse().ok();
     Ok(outputs.iter().flat_map(|output| output.lines()).filter_map(number).collect())
+}
+
+/// Returns the partition and offset of each acknowledgement that succeeded. A record whose acknowledgement a
+/// broker forgets is delivered again, and so stands here twice.
+fn acknowledgements(consumers: &[Application]) -> Verdict<Vec<(i64, i64)>> {
+    let outputs = consumers.iter().map(Application::output).collect::<Verdict<Vec<_>>>()?;
+    let lines = outputs.iter().flat_map(|output| output.lines());
+    let events = lines.filter_map(|line| serde_json::from_str::<Value>(line).ok());
+    let mut places = Vec::new();
+    for event in events.filter(|event| event["name"] == "offsets_acknowledged" && event["success"] == true) {
+        for part in event["partitions"].as_array().into_iter().flatten() {
+            let offsets = part["offsets"].as_array().into_iter().flatten();
+            places.extend(offsets.filter_map(|offset| part["partition"].as_i64().zip(offset.as_i64())));
+        }
+    }
+    Ok(places)
 }
