@@ -10,6 +10,7 @@ use crate::failure::{Failure, Result};
 
 const EXAMPLES: &str = "\
 Examples:
+  klamm-chaos --minutes 20
   klamm-chaos --cycles 200
   klamm-chaos --nodes 5 --seed 7 --faults kill,pause,isolate
   klamm-chaos --cycles 20 --node-command './kafka broker'      another implementation; its folders are formatted by klamm";
@@ -75,6 +76,12 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "SECONDS")]
     pub(crate) streams: Option<u64>,
 
+    /// Instead of cycles: all loads at once for so long, with Java and librdkafka as judges of transactions
+    /// and groups
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=10_000))]
+    #[arg(conflicts_with_all = ["cycles", "streams", "secure", "fail_over", "foreign_clients"])]
+    pub(crate) minutes: Option<u64>,
+
     /// The first of the ports, of which each node takes ten
     #[arg(long, value_name = "PORT", default_value_t = 29_000, value_parser = clap::value_parser!(u16).range(1..=60_000))]
     pub(crate) base_port: u16,
@@ -103,9 +110,12 @@ impl Arguments {
         self.klamm.clone().map_or_else(klamm_peers::build_klamm, Ok).map_err(Failure::new)
     }
 
-    /// Puts the node settings that `--streams` needs before those of `--set`.
-    pub(crate) fn with_streams_settings(mut self) -> Self {
-        if self.streams.is_some() {
+    /// Puts the node settings that `--streams` and `--minutes` need before those of `--set`.
+    pub(crate) fn with_node_settings(mut self) -> Self {
+        if self.minutes.is_some() {
+            self.set.splice(..0, crate::judges::NODE_SETTINGS.iter().map(ToString::to_string));
+        }
+        if self.streams.or(self.minutes).is_some() {
             self.set.splice(..0, crate::streams::NODE_SETTINGS.iter().map(ToString::to_string));
         }
         self

@@ -9,7 +9,7 @@ use crate::cluster::Cluster;
 use crate::draw::{Draws, Kind};
 use crate::failure::Result;
 use crate::foreign_clients::ForeignClients;
-use crate::history::History;
+use crate::history::{History, Reading};
 use crate::load::{Load, Told};
 use crate::report::{Row, print_header, print_row, print_summary, print_violations};
 use crate::{securing, sync};
@@ -20,18 +20,20 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<bool> {
     let temporary = tempfile::Builder::new().prefix("klamm-chaos-").tempdir()?;
     let folder = arguments.folder.clone().unwrap_or_else(|| temporary.path().to_owned());
     if !arguments.secure {
-        println!(
-            "seed {seed}, {} nodes, {} cycles, in {}",
-            arguments.nodes,
-            arguments.cycles,
-            folder.display()
-        );
+        let length = match arguments.minutes.map(|minutes| minutes * 60).or(arguments.streams) {
+            Some(seconds) => format!("{seconds} seconds"),
+            None => format!("{} cycles", arguments.cycles),
+        };
+        println!("seed {seed}, {} nodes, {length}, in {}", arguments.nodes, folder.display());
     }
     let outcome = match (arguments.streams, arguments.fail_over) {
         _ if arguments.secure => securing::run(arguments, &folder).await,
         (_, Some(mode)) => crate::fail_over::run(arguments, mode, seed, &folder).await,
         (Some(seconds), _) => crate::streams::run(arguments, seed, &folder, seconds).await,
-        (None, None) => run_in(arguments, seed, &folder).await,
+        (None, None) => match arguments.minutes {
+            Some(minutes) => crate::all_loads::run(arguments, seed, &folder, minutes).await,
+            None => run_in(arguments, seed, &folder).await,
+        },
     };
     if arguments.keep || !matches!(outcome, Ok(true)) {
         let kept: PathBuf = temporary.keep();
@@ -127,8 +129,10 @@ pub(crate) fn judge(told: Told, mut complaints: Vec<String>) -> bool {
         count(&stored),
         count(&tailed)
     );
-    let violations = check(&History { acknowledged, tailed, stored });
-    print_violations(&violations, &complaints);
+    let readings = vec![Reading::of("klamm-client", &tailed)];
+    let violations = check(&History { acknowledged, readings, stored, ..History::default() });
+    complaints.iter().for_each(|complaint| println!("{complaint}"));
+    print_violations(&Vec::from_iter(violations.iter().map(ToString::to_string)));
     let is_clean = violations.is_empty() && complaints.is_empty();
     println!("{}", if is_clean { "every promise was kept" } else { "NOT every promise was kept" });
     is_clean

@@ -240,7 +240,7 @@ fn behind(read: &ByPartition) -> Vec<(TopicPartition, StartAt)> {
         .collect()
 }
 
-fn placed(records: &klamm_client::Records) -> Vec<Placed> {
+pub(crate) fn placed(records: &klamm_client::Records) -> Vec<Placed> {
     let records = records.iter().flatten();
     let numbered = records.filter_map(|record| {
         Some(Placed { offset: record.offset, number: Number::from_value(record.value?)? })

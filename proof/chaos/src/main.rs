@@ -10,6 +10,7 @@
 //! implementation.
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a program that prints what it has seen")]
 
+mod all_loads;
 mod arguments;
 mod check;
 mod cluster;
@@ -19,6 +20,7 @@ mod fail_over;
 mod failure;
 mod foreign_clients;
 mod history;
+mod judges;
 mod load;
 mod node;
 mod proxy;
@@ -37,7 +39,7 @@ use crate::arguments::Arguments;
 use crate::failure::Result;
 
 fn main() -> ExitCode {
-    match run(&Arguments::parse().with_streams_settings()) {
+    match run(&Arguments::parse().with_node_settings()) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(failure) => {

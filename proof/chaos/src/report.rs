@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::check::Violation;
 use crate::draw::{Draw, Kind};
 
 /// Violations shown one by one; more of them say nothing new.
@@ -66,10 +65,7 @@ pub(crate) fn print_summary(rows: &[Row]) {
     }
 }
 
-pub(crate) fn print_violations(violations: &[Violation], complaints: &[String]) {
-    for complaint in complaints {
-        println!("{complaint}");
-    }
+pub(crate) fn print_violations(violations: &[String]) {
     for violation in violations.iter().take(SHOWN_MAX) {
         println!("{violation}");
     }

@@ -1,11 +1,12 @@
-//! Exactly-once under fire: three instances of a word count, while instances and nodes are killed.
+//! Exactly-once under fire: three instances of a word count, while nodes are cut off or killed.
 //!
-//! Instances are also stopped past their session timeout, which makes zombies, and lose their disks.
+//! Instances are killed too. They are also stopped past their session timeout, which makes zombies, and lose
+//! their disks.
 
 mod words;
 
 use std::cell::Cell;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
@@ -13,13 +14,31 @@ use tokio::time::{Instant, sleep};
 use self::words::Words;
 use crate::arguments::Arguments;
 use crate::cluster::Cluster;
-use crate::draw::{Draws, Kind};
+use crate::draw::{Draw, Draws, Kind};
 use crate::failure::{Failure, Result};
 use crate::node::Node;
 use crate::sync;
 
 const INSTANCES: u16 = 3;
 const APPLICATION: &str = "chaos";
+
+/// The faults of nodes unless `--faults` names others.
+const NODE_FAULTS: &[Kind] = &[
+    Kind::Kill,
+    Kind::Kill,
+    Kind::Kill,
+    Kind::Pause,
+    Kind::KillAll,
+    Kind::Isolate,
+    Kind::Mute,
+    Kind::Deafen,
+    Kind::Part,
+];
+/// Every other fault is one of these, so that short runs have them too. Only a node that clients still reach
+/// can give old answers for long.
+const CUT_OFFS: &[Kind] = &[Kind::Isolate, Kind::Silence];
+/// Such a cut-off lasts this long plus twice the drawn time, to outlast sessions, transactions and requests.
+const CUT_OFF_TIME_MIN: Duration = Duration::from_secs(5);
 
 /// Settings of the nodes that let a dead instance's tasks move within a fault.
 pub(crate) const NODE_SETTINGS: &[&str] = &[
@@ -45,13 +64,31 @@ repartition.purge.interval.ms=5000
 
 /// Returns whether every input was counted once.
 pub(crate) async fn run(arguments: &Arguments, seed: u64, folder: &Path, seconds: u64) -> Result<bool> {
+    let program = program()?;
     let mut cluster = Cluster::start(arguments, folder, false).await?;
     in_sync(&cluster, arguments).await?;
+    count_under_fire(&mut cluster, arguments, &program, seed, folder, seconds).await.map(|()| true)
+}
+
+/// Returns the application. Building it blocks, so it is done before the proxies run.
+pub(crate) fn program() -> Result<PathBuf> {
+    klamm_peers::streams::example("workloads").map_err(Failure::new)
+}
+
+/// Harms nodes and instances for so long. Fails unless every input was counted once.
+pub(crate) async fn count_under_fire(
+    cluster: &mut Cluster,
+    arguments: &Arguments,
+    program: &Path,
+    seed: u64,
+    folder: &Path,
+    seconds: u64,
+) -> Result<()> {
     let words = Words::create(cluster.bootstrap(), APPLICATION).await?;
-    let instances = (1..=INSTANCES).map(|id| start_instance(id, folder, &cluster.bootstrap()));
+    let instances = (1..=INSTANCES).map(|id| start_instance(program, id, folder, &cluster.bootstrap()));
     let mut instances = instances.collect::<Result<Vec<_>>>()?;
     let (until, counted) = (Instant::now() + Duration::from_secs(seconds), Cell::new(0));
-    let nodes = harm_nodes(&mut cluster, arguments, seed, until);
+    let nodes = harm_nodes(cluster, arguments, seed, until);
     let faults = async { tokio::try_join!(nodes, harm_instances(&mut instances, seed, until, &counted)) };
     let (sent, total) = tokio::sync::oneshot::channel();
     let load = async {
@@ -66,11 +103,10 @@ pub(crate) async fn run(arguments: &Arguments, seed: u64, folder: &Path, seconds
     }
     counts.finish().await?;
     println!("{} counts read with read_committed: every input was counted once", counted.get());
-    Ok(true)
+    Ok(())
 }
 
-fn start_instance(id: u16, folder: &Path, bootstrap: &str) -> Result<Node> {
-    let program = klamm_peers::streams::example("workloads").map_err(Failure::new)?;
+fn start_instance(program: &Path, id: u16, folder: &Path, bootstrap: &str) -> Result<Node> {
     let command = vec![program.display().to_string(), "word-count".to_owned()];
     let mut instance = Node::new(id, folder.join(format!("instance-{id}")), command)?;
     let own = format!(
@@ -82,7 +118,7 @@ fn start_instance(id: u16, folder: &Path, bootstrap: &str) -> Result<Node> {
     Ok(instance)
 }
 
-async fn in_sync(cluster: &Cluster, arguments: &Arguments) -> Result<Duration> {
+pub(crate) async fn in_sync(cluster: &Cluster, arguments: &Arguments) -> Result<Duration> {
     let waited = sync::wait(&cluster.addresses(), arguments.sync_within(), || Ok(())).await?;
     waited.map_err(|missing| Failure::new(format!("the cluster is not in sync: {missing}")))
 }
@@ -97,15 +133,22 @@ fn check_alive(instance: &mut Node) -> Result<()> {
 /// Returns the number of faults.
 async fn harm_nodes(cluster: &mut Cluster, arguments: &Arguments, seed: u64, until: Instant) -> Result<u32> {
     let mut kinds: Vec<_> = arguments.faults.iter().copied().filter(|kind| *kind != Kind::FullDisk).collect();
+    let mut cut_offs = None;
     if kinds.is_empty() {
-        kinds = vec![Kind::Kill, Kind::Kill, Kind::Kill, Kind::Pause, Kind::KillAll];
+        cut_offs = Some(Draws::new(seed.wrapping_add(1), arguments.nodes, CUT_OFFS.to_vec()));
+        kinds = NODE_FAULTS.to_vec();
     }
-    let (mut draws, mut faults) = (Draws::new(seed, arguments.nodes, kinds), 0);
+    let (mut draws, mut faults) = (Draws::new(seed, arguments.nodes, kinds), 0_u32);
     while Instant::now() < until {
-        let draw = draws.draw();
+        let cut_off = cut_offs.as_mut().filter(|_| faults % 2 == 0).map(Draws::draw);
+        let draw =
+            cut_off.map_or_else(|| draws.draw(), |it| Draw { lasts: CUT_OFF_TIME_MIN + 2 * it.lasts, ..it });
         sleep(6 * draw.after).await;
         println!("node {}: {} for {:.1?}", draw.node, draw.kind, draw.lasts);
         cluster.suffer(&draw).await?;
+        if let Some(node) = cluster.died()?.first() {
+            return Err(Failure::new(format!("node {node} ended by itself")));
+        }
         in_sync(cluster, arguments).await?;
         faults += 1;
     }
