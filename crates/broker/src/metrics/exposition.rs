@@ -1,45 +1,26 @@
-//! The Prometheus text format, version 0.0.4.
+//! Where a scrape's samples go: into Prometheus' text, or into the points of an OpenTelemetry export.
 
-use std::fmt::{Display, Write};
+use std::fmt::Display;
+
+pub(super) use klamm_http::exposition::{CONTENT_TYPE, Kind, Label};
 
 use super::otlp::Points;
 use crate::limits::METRICS_LABEL_BYTES_MAX;
 
-/// The format's media type.
-pub(super) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
-
-/// What kind of metric a family is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
-    /// Only rises.
-    Counter,
-    /// Rises and falls.
-    Gauge,
-    /// Counts observations by size.
-    Histogram,
-}
-
-/// A label's name and value.
-pub(super) type Label<'l> = (&'l str, &'l str);
-
 /// What a scrape gets: families of samples.
 #[derive(Debug, Default)]
 pub(super) struct Page {
-    text: String,
+    text: klamm_http::exposition::Page,
     /// Takes the samples instead of the text, for an OpenTelemetry export.
     points: Option<Points>,
 }
 
 /// The samples of one metric. They follow its head without others between them.
-pub(super) struct Family<'p> {
-    text: &'p mut String,
-    points: Option<&'p mut Points>,
-    name: &'p str,
-}
+pub(super) struct Family<'p>(&'p mut Page);
 
 impl Page {
     pub(super) fn with_points(points: Points) -> Self {
-        Self { text: String::new(), points: Some(points) }
+        Self { points: Some(points), ..Self::default() }
     }
 
     pub(super) fn into_points(self) -> Option<Points> {
@@ -47,17 +28,12 @@ impl Page {
     }
 
     /// Begins a family. A family is begun once on a page.
-    pub(super) fn family<'p>(&'p mut self, name: &'p str, kind: Kind, help: &str) -> Family<'p> {
-        if let Some(points) = &mut self.points {
-            points.family(name, kind, help);
+    pub(super) fn family(&mut self, name: &str, kind: Kind, help: &str) -> Family<'_> {
+        match &mut self.points {
+            Some(points) => points.family(name, kind, help),
+            None => self.text.family(name, kind, help),
         }
-        let kind = match kind {
-            Kind::Counter => "counter",
-            Kind::Gauge => "gauge",
-            Kind::Histogram => "histogram",
-        };
-        write(&mut self.text, format_args!("# HELP {name} {help}\n# TYPE {name} {kind}\n"));
-        Family { text: &mut self.text, points: self.points.as_mut(), name }
+        Family(self)
     }
 
     /// A gauge without labels.
@@ -71,13 +47,13 @@ impl Page {
     }
 
     pub(super) fn into_string(self) -> String {
-        self.text
+        self.text.into_string()
     }
 
     /// The samples without the heads.
     #[cfg(test)]
     pub(super) fn samples(&self) -> Vec<&str> {
-        self.text.lines().filter(|line| !line.starts_with('#')).collect()
+        self.text.as_str().lines().filter(|line| !line.starts_with('#')).collect()
     }
 }
 
@@ -88,40 +64,16 @@ impl Family<'_> {
 
     /// A sample whose name is the family's with a suffix, as histograms have.
     pub(super) fn sample_of(&mut self, suffix: &str, labels: &[Label<'_>], value: impl Display) {
-        if let Some(points) = &mut self.points {
-            return points.sample(suffix, labels, value.to_string().parse().unwrap_or(f64::NAN));
+        match &mut self.0.points {
+            Some(points) => points.sample(suffix, labels, value.to_string().parse().unwrap_or(f64::NAN)),
+            None => self.0.text.sample_of(suffix, labels, &value),
         }
-        write(self.text, format_args!("{}{suffix}", self.name));
-        for (at, (name, value)) in labels.iter().enumerate() {
-            write(self.text, format_args!("{}{name}=\"", if at == 0 { '{' } else { ',' }));
-            push_escaped(self.text, value);
-            self.text.push('"');
-        }
-        if !labels.is_empty() {
-            self.text.push('}');
-        }
-        write(self.text, format_args!(" {value}\n"));
     }
 }
 
 /// Cuts a text that a client chose to the length of a label.
 pub(crate) fn shortened(text: &str) -> &str {
     &text[..text.floor_char_boundary(METRICS_LABEL_BYTES_MAX)]
-}
-
-fn write(text: &mut String, arguments: std::fmt::Arguments<'_>) {
-    text.write_fmt(arguments).expect("a string takes whatever is written");
-}
-
-fn push_escaped(text: &mut String, value: &str) {
-    for character in value.chars() {
-        match character {
-            '\\' => text.push_str("\\\\"),
-            '"' => text.push_str("\\\""),
-            '\n' => text.push_str("\\n"),
-            other => text.push(other),
-        }
-    }
 }
 
 #[cfg(test)]
