@@ -29,14 +29,8 @@ pub(crate) const SHUTDOWN_GRACE_MS: u64 = 300;
 /// Pause after an `accept` that failed, so that running out of descriptors does not spin.
 pub(crate) const ACCEPT_RETRY_MS: u64 = 50;
 
-/// Connections of the metrics listener at a time. At the bound the next waits to be accepted.
-pub(crate) const METRICS_CONNECTIONS_MAX: usize = 8;
-
-/// Bytes of an HTTP request. A larger one is refused.
-pub(crate) const METRICS_REQUEST_BYTES_MAX: usize = 8 * 1024;
-
-/// How long an HTTP exchange may take. After that the connection is closed.
-pub(crate) const METRICS_EXCHANGE_MS_MAX: u64 = 10_000;
+/// Pages of metrics that are being made or sent. Further scrapes wait; probes never do.
+pub(crate) const METRICS_SCRAPES_MAX: usize = 8;
 
 /// Topics whose traffic a scrape shows, the first by name. The others count only in the sum.
 pub(crate) const METRICS_TOPICS_MAX: usize = 5_000;

@@ -1,14 +1,16 @@
 //! As much of HTTP/1.1 as three pages need: one request without a body, one answer, close.
 //!
-//! A library for this would weigh more than all of it, for a port that a scraper asks every few seconds. The
-//! size of a request is bounded here; the caller bounds the time.
+//! The server of `klamm-http` needs real sockets, and a broker also runs on a simulated network. This parser
+//! has that server's limits and its guard.
 
 use std::future::{Future, poll_fn};
 use std::io;
 
+use klamm_http::guard::Guard;
+use klamm_http::limits::{HEAD_BYTES_MAX, STEP_TIMEOUT};
+use klamm_http::places::Place;
 use klamm_net::{Outbound, Stream};
-
-use crate::limits::METRICS_REQUEST_BYTES_MAX;
+use tokio::time::timeout;
 
 /// An answer.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -37,26 +39,39 @@ struct Request {
 /// nothing.
 ///
 /// # Errors
-/// Those of the stream.
+/// Those of the stream, and a time-out.
 pub(super) async fn serve<F: Future<Output = Reply>>(
     stream: &mut Stream,
+    place: &Place,
+    guard: &Guard,
     reply: impl FnOnce(String) -> F,
 ) -> io::Result<()> {
-    let head = read_head(stream).await?;
+    let head = tokio::select! {
+        biased;
+        head = timeout(STEP_TIMEOUT, read_head(stream)) => head??,
+        () = place.evicted() => return Ok(()),
+    };
     if head.is_empty() {
         return Ok(());
     }
-    match parse(&head) {
-        Ok(Request { path, wants_body }) => send(stream, &reply(path).await, wants_body).await,
-        Err(refusal) => send(stream, &refusal, true).await,
-    }
+    place.set_busy(true);
+    let answer = async {
+        match parse(&head, guard) {
+            Ok(Request { path, wants_body }) => send(stream, &reply(path).await, wants_body).await,
+            Err(refusal) => send(stream, &refusal, true).await,
+        }
+    };
+    timeout(STEP_TIMEOUT, answer).await?
 }
 
 /// Reads up to the empty line that ends a head, the bound, or the end.
 async fn read_head(stream: &mut Stream) -> io::Result<Vec<u8>> {
     let mut head = Vec::new();
     let mut chunk = [0; 1024];
-    while !is_whole(&head) && head.len() < METRICS_REQUEST_BYTES_MAX {
+    // Only the last chunk, and the three bytes before it, can hold a new end.
+    let mut unsearched = 0;
+    while !is_whole(&head[unsearched..]) && head.len() < HEAD_BYTES_MAX {
+        unsearched = head.len().saturating_sub(3);
         match poll_fn(|cx| stream.poll_read(cx, &mut chunk)).await? {
             0 => break,
             count => head.extend_from_slice(&chunk[..count]),
@@ -69,8 +84,8 @@ fn is_whole(head: &[u8]) -> bool {
     head.windows(4).any(|window| window == b"\r\n\r\n")
 }
 
-fn parse(head: &[u8]) -> Result<Request, Reply> {
-    if !is_whole(head) && head.len() >= METRICS_REQUEST_BYTES_MAX {
+fn parse(head: &[u8], guard: &Guard) -> Result<Request, Reply> {
+    if !is_whole(head) && head.len() >= HEAD_BYTES_MAX {
         return Err(Reply::text("431 Request Header Fields Too Large", "the request is too large\n"));
     }
     let bad = || Reply::text("400 Bad Request", "this is no HTTP request\n");
@@ -83,8 +98,18 @@ fn parse(head: &[u8]) -> Result<Request, Reply> {
     if !["GET", "HEAD"].contains(&method) {
         return Err(Reply::text("405 Method Not Allowed", "only GET and HEAD are served\n"));
     }
+    let refuse = |foreign| Reply::text("403 Forbidden", format!("{foreign}; see klamm.console.hosts\n"));
+    guard.check(method, &|name| header(head, name)).map_err(refuse)?;
     let path = target.split('?').next().unwrap_or_default().to_owned();
     Ok(Request { path, wants_body: method == "GET" })
+}
+
+/// Returns the value of the first header of this name.
+fn header<'h>(head: &'h [u8], name: &str) -> Option<&'h [u8]> {
+    head.split(|byte| *byte == b'\n').skip(1).find_map(|line| {
+        let (given, value) = line.split_at(line.iter().position(|byte| *byte == b':')?);
+        given.eq_ignore_ascii_case(name.as_bytes()).then(|| value[1..].trim_ascii())
+    })
 }
 
 async fn send(stream: &mut Stream, reply: &Reply, with_body: bool) -> io::Result<()> {
@@ -113,7 +138,10 @@ mod tests {
         let (near, mut far) = tokio::io::duplex(64);
         let mut stream = Stream::Other(Box::new(near));
         let serve = async move {
-            serve(&mut stream, async |path| Reply::text("200 OK", format!("path {path}"))).await.unwrap();
+            let (place, guard) = (klamm_http::places::Places::default().take().await, Guard::new(&[], &[]));
+            serve(&mut stream, &place, &guard, async |path| Reply::text("200 OK", format!("path {path}")))
+                .await
+                .unwrap();
         };
         let ask = async {
             let (mut reader, mut writer) = tokio::io::split(&mut far);
@@ -157,8 +185,17 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_scraper_uses_any_host_name_and_a_browser_does_not() {
+        for (agent, status) in [("Prometheus/3.5.0", "HTTP/1.1 200"), ("Gecko/20100101", "HTTP/1.1 403")] {
+            let request =
+                format!("GET /metrics HTTP/1.1\r\nHOST: a.example:9404\r\nUser-Agent: {agent}\r\n\r\n");
+            assert!(exchange(&[request.as_bytes()]).await.starts_with(status), "{agent}");
+        }
+    }
+
+    #[tokio::test]
     async fn what_is_no_request_is_refused() {
-        let too_large = [&b"GET / HTTP/1.1\r\nX: "[..], &[b'x'; METRICS_REQUEST_BYTES_MAX]].concat();
+        let too_large = [&b"GET / HTTP/1.1\r\nX: "[..], &[b'x'; HEAD_BYTES_MAX]].concat();
         let cases: [(&[u8], &str); 8] = [
             (b"POST /metrics HTTP/1.1\r\n\r\n", "HTTP/1.1 405"),
             (b"GET /metrics\r\n\r\n", "HTTP/1.1 400"),

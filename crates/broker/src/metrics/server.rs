@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use klamm_http::guard::Guard;
+use klamm_http::places::{self, Places};
 use klamm_net::{Accepted, Listener};
 use tokio::sync::Semaphore;
 
@@ -10,20 +12,25 @@ use super::exposition::CONTENT_TYPE;
 use super::http::{self, Reply};
 use super::{health, scrape};
 use crate::environment::Place;
-use crate::limits::{ACCEPT_RETRY_MS, METRICS_CONNECTIONS_MAX, METRICS_EXCHANGE_MS_MAX};
+use crate::limits::{ACCEPT_RETRY_MS, METRICS_SCRAPES_MAX};
 use crate::metrics::Metrics;
+
+/// What the connections share.
+struct Port {
+    metrics: Arc<Metrics>,
+    guard: Guard,
+    scrapes: Semaphore,
+}
 
 /// Serves `/metrics`, `/health` and `/ready` for ever.
 pub(crate) async fn serve(metrics: Arc<Metrics>, mut listener: Box<dyn Listener>) {
-    let places = Arc::new(Semaphore::new(METRICS_CONNECTIONS_MAX));
-    while let Ok(place) = places.clone().acquire_owned().await {
+    let (guard, scrapes) = (guard(&metrics), Semaphore::new(METRICS_SCRAPES_MAX));
+    let (port, mut places) = (Arc::new(Port { metrics: metrics.clone(), guard, scrapes }), Places::default());
+    loop {
         match listener.accept().await {
             Ok(accepted) => {
-                let asked = metrics.clone();
-                metrics.node().environment().spawn(Place::Control, move || async move {
-                    let _place = place;
-                    exchange(asked, accepted).await;
-                });
+                let (port, place) = (port.clone(), places.take().await);
+                metrics.node().environment().spawn(Place::Control, move || exchange(port, place, accepted));
             }
             Err(error) => {
                 tracing::warn!("the metrics listener cannot accept a connection: {error}");
@@ -33,17 +40,32 @@ pub(crate) async fn serve(metrics: Arc<Metrics>, mut listener: Box<dyn Listener>
     }
 }
 
-async fn exchange(metrics: Arc<Metrics>, accepted: Accepted) {
+/// Browsers may use the listener's host, and the names under which they may open the node's console.
+fn guard(metrics: &Metrics) -> Guard {
+    let layers = metrics.node().layers();
+    let lists =
+        ["klamm.metrics.listener", "klamm.console.hosts"].map(|name| layers.text(name).unwrap_or_default());
+    let hosts = lists.iter().flat_map(|list| list.split(',')).map(|host| host.trim().to_owned());
+    Guard::new(&Vec::from_iter(hosts), &[])
+}
+
+async fn exchange(port: Arc<Port>, place: places::Place, accepted: Accepted) {
     let peer = accepted.peer;
+    // A scrape keeps its turn until its page has been sent.
+    let mut turn = None;
     let exchange = async {
         let mut stream = accepted.attach(klamm_net::SocketBuffers::default())?;
-        http::serve(&mut stream, |path| reply(metrics, path)).await
+        let (port, turn) = (&*port, &mut turn);
+        let answer = move |path: String| async move {
+            if path == "/metrics" {
+                *turn = port.scrapes.acquire().await.ok();
+            }
+            reply(port.metrics.clone(), path).await
+        };
+        http::serve(&mut stream, &place, &port.guard, answer).await
     };
-    let limit = Duration::from_millis(METRICS_EXCHANGE_MS_MAX);
-    match tokio::time::timeout(limit, exchange).await {
-        Ok(Ok(())) => {}
-        Ok(Err(error)) => tracing::debug!("the HTTP connection from {peer} ended: {error}"),
-        Err(_) => tracing::debug!("the HTTP connection from {peer} took too long"),
+    if let Err(error) = exchange.await {
+        tracing::debug!("the HTTP connection from {peer} ended: {error}");
     }
 }
 

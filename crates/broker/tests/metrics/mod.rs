@@ -260,3 +260,19 @@ async fn a_broken_disk_is_no_health() {
     drop(stream);
     node.stop().await;
 }
+
+#[tokio::test]
+async fn silent_connections_make_way_for_a_probe() {
+    let node = Node::start().await;
+    let mut silent = Vec::new();
+    for _ in 0..klamm_http::limits::CONNECTIONS_MAX {
+        silent.push(node.network.dial("localhost", HTTP_PORT).await.unwrap());
+    }
+    assert_eq!(node.get("/health").await.status, "HTTP/1.1 200 OK");
+    assert_eq!(read(&mut silent[0], usize::MAX).await, b"");
+    // The youngest is still served, so the probe did not merely wait for the time limit.
+    let youngest = silent.last_mut().unwrap();
+    write(youngest, b"GET /health HTTP/1.1\r\n\r\n").await;
+    assert!(read(youngest, usize::MAX).await.starts_with(b"HTTP/1.1 200 OK"));
+    node.stop().await;
+}
