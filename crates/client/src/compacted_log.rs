@@ -181,6 +181,11 @@ impl CompactedLog {
         self.records_max = count.max(0);
     }
 
+    /// Makes a compressed batch that takes more memory than this count as damaged. The default is 1 GiB.
+    pub fn limit_decompressed_bytes(&mut self, bytes_max: usize) {
+        self.consumer.limit_decompressed_bytes(bytes_max);
+    }
+
     /// Returns a handle with which other tasks wait for this reader.
     pub fn progress(&self) -> LogProgress {
         LogProgress(self.progress.subscribe())

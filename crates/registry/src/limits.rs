@@ -2,6 +2,8 @@
 
 /// The body of a request. A schema must also fit into one record of the topic.
 pub(crate) const REQUEST_BYTES_MAX: usize = 8 << 20;
+/// A compressed batch of the topic once it is decompressed. Registries write batches of about 1 MiB at most.
+pub(crate) const REPLAYED_BATCH_BYTES_MAX: usize = 16 << 20;
 /// An answer of another registry.
 pub(crate) const RESPONSE_BYTES_MAX: usize = 64 << 20;
 /// Memory for a parsed request, and for a parsed schema with all that it refers to.

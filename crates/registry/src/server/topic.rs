@@ -43,6 +43,7 @@ impl Topic {
         let reading =
             ConsumerConfig::from_properties(config.client().chain([("auto.offset.reset", "none")]))?;
         let mut log = CompactedLog::new(reading, &name)?;
+        log.limit_decompressed_bytes(crate::limits::REPLAYED_BATCH_BYTES_MAX);
         let mut state = Replayed { registry: Registry::new(config.clone(), cluster.cluster_id), changes: 0 };
         let (sender, replayed) = watch::channel(state.clone());
         let (topic, progress) = (name.clone(), log.progress());
