@@ -1,8 +1,13 @@
 //! Login modules and their options, as Kafka's settings hold them:
 //! `org.apache.kafka.common.security.plain.PlainLoginModule required username="a" password="b";`
+//!
+//! A JAAS file holds them in sections: `KafkaServer { MODULE; MODULE; };`
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::iter::Peekable;
+use std::str::Chars;
+use std::vec::IntoIter;
 
 use thiserror::Error;
 
@@ -28,6 +33,13 @@ impl LoginModule {
             .filter_map(|(name, value)| Some((name.strip_prefix(prefix)?.to_owned(), value.clone())))
             .collect()
     }
+
+    /// Returns the module as a setting holds it, secrets included.
+    pub fn to_text(&self) -> String {
+        let quote = |text: &str| format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""));
+        let options = self.options.iter().map(|(name, value)| format!(" {}={}", quote(name), quote(value)));
+        format!("{} required{};", self.class, options.collect::<String>())
+    }
 }
 
 /// Options never reach a log.
@@ -52,39 +64,64 @@ pub enum JaasError {
     /// Something that is no option.
     #[error("option {0} of the login module is not of the form name=\"value\"")]
     Option(usize),
+    /// Something in a file that is no section, or a second section of one name.
+    #[error("section {0} is not of the form Name {{ MODULE; }}; or its name is used twice")]
+    Section(usize),
 }
 
 const FLAGS: [&str; 4] = ["required", "requisite", "sufficient", "optional"];
 
 /// Reads all modules of a text.
 pub fn parse(text: &str) -> Result<Vec<LoginModule>, JaasError> {
-    let mut tokens = tokens(text)?.into_iter().peekable();
+    let mut tokens = tokens(text, "=;")?.into_iter().peekable();
     let mut modules = Vec::new();
     while let Some(class) = tokens.next() {
-        let flag = tokens.next().ok_or(JaasError::NoEnd)?;
-        if !FLAGS.iter().any(|known| known.eq_ignore_ascii_case(&flag)) {
-            return Err(JaasError::Flag);
-        }
-        let mut options = BTreeMap::new();
-        loop {
-            match tokens.next().ok_or(JaasError::NoEnd)?.as_str() {
-                ";" => break,
-                name => {
-                    let error = JaasError::Option(options.len() + 1);
-                    let value = tokens.next_if_eq("=").and_then(|_| tokens.next()).ok_or(error)?;
-                    options.insert(name.to_owned(), value);
-                }
-            }
-        }
-        let class = class.rsplit('.').next().unwrap_or_default().to_owned();
-        modules.push(LoginModule { class, options });
+        modules.push(module(&class, &mut tokens)?);
     }
     Ok(modules)
 }
 
-/// Returns words, `=` and `;`, without comments. Text in quotation marks is one word, with backslash escapes
+/// Reads the sections of a JAAS file.
+pub fn parse_file(text: &str) -> Result<BTreeMap<String, Vec<LoginModule>>, JaasError> {
+    let mut tokens = tokens(text, "=;{}")?.into_iter().peekable();
+    let mut sections = BTreeMap::new();
+    while let Some(name) = tokens.next() {
+        let (error, mut modules) = (JaasError::Section(sections.len() + 1), Vec::new());
+        tokens.next_if_eq("{").ok_or(error)?;
+        while let Some(class) = tokens.next_if(|token| token != "}") {
+            modules.push(module(&class, &mut tokens)?);
+        }
+        tokens.next().and_then(|_| tokens.next_if_eq(";")).ok_or(error)?;
+        if sections.insert(name, modules).is_some() {
+            return Err(error);
+        }
+    }
+    Ok(sections)
+}
+
+fn module(class: &str, tokens: &mut Peekable<IntoIter<String>>) -> Result<LoginModule, JaasError> {
+    let flag = tokens.next().ok_or(JaasError::NoEnd)?;
+    if !FLAGS.iter().any(|known| known.eq_ignore_ascii_case(&flag)) {
+        return Err(JaasError::Flag);
+    }
+    let mut options = BTreeMap::new();
+    loop {
+        match tokens.next().ok_or(JaasError::NoEnd)?.as_str() {
+            ";" => break,
+            "}" => return Err(JaasError::NoEnd),
+            name => {
+                let error = JaasError::Option(options.len() + 1);
+                let value = tokens.next_if_eq("=").and_then(|_| tokens.next()).ok_or(error)?;
+                options.insert(name.to_owned(), value);
+            }
+        }
+    }
+    Ok(LoginModule { class: class.rsplit('.').next().unwrap_or_default().to_owned(), options })
+}
+
+/// Returns words and `marks`, without comments. Text in quotation marks is one word, with backslash escapes
 /// as in Java.
-fn tokens(text: &str) -> Result<Vec<String>, JaasError> {
+fn tokens(text: &str, marks: &str) -> Result<Vec<String>, JaasError> {
     let mut tokens = Vec::new();
     let mut rest = text.chars().peekable();
     while let Some(c) = rest.next() {
@@ -94,11 +131,11 @@ fn tokens(text: &str) -> Result<Vec<String>, JaasError> {
             '/' if rest.next_if_eq(&'*').is_some() => {
                 while rest.next().is_some_and(|c| c != '*' || rest.next_if_eq(&'/').is_none()) {}
             }
-            '=' | ';' => tokens.push(c.to_string()),
+            c if marks.contains(c) => tokens.push(c.to_string()),
             '"' | '\'' => tokens.push(quoted(&mut rest, c)?),
             c => {
                 let mut word = String::from(c);
-                let ends = |c: &char| c.is_whitespace() || matches!(c, '=' | ';' | '"');
+                let ends = |c: &char| c.is_whitespace() || marks.contains(*c) || *c == '"';
                 while let Some(c) = rest.next_if(|c| !ends(c)) {
                     word.push(c);
                 }
@@ -109,11 +146,16 @@ fn tokens(text: &str) -> Result<Vec<String>, JaasError> {
     Ok(tokens)
 }
 
-fn quoted(rest: &mut impl Iterator<Item = char>, mark: char) -> Result<String, JaasError> {
+fn quoted(rest: &mut Peekable<Chars<'_>>, mark: char) -> Result<String, JaasError> {
     let mut word = String::new();
     loop {
         match rest.next().ok_or(JaasError::OpenQuote)? {
             '\\' => word.push(match rest.next().ok_or(JaasError::OpenQuote)? {
+                'a' => '\x07',
+                'b' => '\x08',
+                'f' => '\x0c',
+                'v' => '\x0b',
+                first @ '0'..='7' => octal(first, rest),
                 'n' => '\n',
                 'r' => '\r',
                 't' => '\t',
@@ -123,6 +165,13 @@ fn quoted(rest: &mut impl Iterator<Item = char>, mark: char) -> Result<String, J
             c => word.push(c),
         }
     }
+}
+
+/// Reads up to three digits, as far as they stay below 256.
+fn octal(first: char, rest: &mut Peekable<Chars<'_>>) -> char {
+    let further =
+        std::iter::from_fn(|| rest.next_if(|c| c.is_digit(8))).take(if first <= '3' { 2 } else { 1 });
+    further.fold(first as u8 - b'0', |code, digit| code * 8 + (digit as u8 - b'0')).into()
 }
 
 #[cfg(test)]
@@ -155,12 +204,36 @@ mod tests {
     }
 
     #[test]
+    fn backslashes_are_read_as_java_reads_them() {
+        let modules = parse(r#"M required p="\1011\477\78\a\b\f\v\q\u0041";"#).unwrap();
+        assert_eq!(modules[0].option("p"), Some("A1'7\x078\x07\x08\x0c\x0bqu0041"));
+    }
+
+    #[test]
+    fn a_file_has_sections_of_modules() {
+        let text =
+            "// users\nKafkaServer{a.Plain required user_a=\"}\";b.Scram optional;};\nin.KafkaServer { };";
+        let sections = parse_file(text).unwrap();
+        let written: Vec<_> = sections["KafkaServer"].iter().map(LoginModule::to_text).collect();
+        assert_eq!(written, [r#"Plain required "user_a"="}";"#, "Scram required;"]);
+        assert_eq!(sections["in.KafkaServer"], []);
+        for end in 10..text.len() {
+            assert!(parse_file(&text[..end]).is_err() || text[..end].trim_end().ends_with("};"), "{end}");
+        }
+        assert_eq!(parse_file("A { M required };"), Err(JaasError::NoEnd));
+        assert_eq!(parse_file("A { }; A { };"), Err(JaasError::Section(2)));
+    }
+
+    #[test]
     fn any_password_survives_quoting_and_any_text_is_judged() {
         const PIECES: [&str; 10] = ["a", "ü", " ", "=", ";", "\"", "'", "\\", "/", "*"];
         for number in 0..10_000 {
             let text = [1, 10, 100, 1000].map(|place| PIECES[number / place % 10]).concat();
             let quoted = text.replace('\\', "\\\\").replace('"', "\\\"");
             assert_eq!(parse(&format!("M required p=\"{quoted}\";")).unwrap()[0].option("p"), Some(&*text));
+            let module =
+                LoginModule { class: "M".to_owned(), options: [(format!("p{text}"), text.clone())].into() };
+            assert_eq!(parse(&module.to_text()), Ok(vec![module]));
             assert!(parse(&format!("M required {text}")).is_err() || text.contains(';'), "{text}");
         }
     }
