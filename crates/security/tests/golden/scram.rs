@@ -128,3 +128,28 @@ fn exchanges() {
     }
     super::compare(results);
 }
+
+#[test]
+fn only_the_clients_own_nonce_may_be_repeated_in_the_final_message() {
+    use base64::Engine;
+    use base64::engine::general_purpose::STANDARD;
+    use ring::hmac::{HMAC_SHA256, Key, sign};
+
+    let logs_in = |password: &str, nonce: &str| {
+        let users = Users::of(&Value::Null, Hash::Sha256);
+        let mut server = Server::new(Mechanism::Scram(Hash::Sha256), "S".to_owned());
+        let Ok(Step::Challenge(challenge)) = server.respond(b"n,,n=user,r=C", &users, 0) else { panic!() };
+        let salted = salted_password(Hash::Sha256, password, b"0123456789abcdef", 4096.try_into().unwrap());
+        let key = sign(&Key::new(HMAC_SHA256, &salted.unwrap()), b"Client Key");
+        let stored = ring::digest::digest(&ring::digest::SHA256, key.as_ref());
+        let message = format!("n=user,r=C,{},c=biws,r={nonce}", String::from_utf8(challenge).unwrap());
+        let signature = sign(&Key::new(HMAC_SHA256, stored.as_ref()), message.as_bytes());
+        let proof: Vec<u8> =
+            key.as_ref().iter().zip(signature.as_ref()).map(|(one, two)| one ^ two).collect();
+        let last = format!("c=biws,r={nonce},p={}", STANDARD.encode(proof));
+        server.respond(last.as_bytes(), &users, 0).is_ok()
+    };
+    let accepted = ["CS", "CCS", "XCS", "CCCS", "CSC", "CC", "S"].map(|nonce| logs_in("pencil", nonce));
+    assert_eq!(accepted, [true, true, false, false, false, false, false]);
+    assert!(!logs_in("pen", "CCS"));
+}

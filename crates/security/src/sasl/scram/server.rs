@@ -30,6 +30,8 @@ enum State {
 struct Challenged {
     identity: Identity,
     credential: Arc<ScramCredential>,
+    client_nonce: String,
+    /// The client's part and the server's.
     nonce: String,
     /// Both first messages, which the proof covers.
     messages: String,
@@ -73,7 +75,8 @@ impl Server {
         let nonce = format!("{}{server_nonce}", first.nonce);
         let answer = ServerFirst::write(&nonce, &credential.salt, credential.iterations);
         let messages = format!("{},{answer}", first.bare);
-        self.state = State::Challenged(Challenged { identity, credential, nonce, messages });
+        let client_nonce = first.nonce.to_owned();
+        self.state = State::Challenged(Challenged { identity, credential, client_nonce, nonce, messages });
         Ok(Step::Challenge(answer.into_bytes()))
     }
 
@@ -98,9 +101,10 @@ impl Server {
     }
 
     fn verify(&self, message: &[u8], challenged: Challenged) -> Result<Step, Refusal> {
-        let Challenged { identity, credential, nonce, messages } = challenged;
+        let Challenged { identity, credential, client_nonce, nonce, messages } = challenged;
         let last = ClientFinal::parse(message).ok_or(Refusal::Untold("the final message is invalid"))?;
-        if last.nonce != nonce {
+        // librdkafka before 2.6.1 puts its own nonce before the whole one. The proof still covers the server's.
+        if last.nonce != nonce && last.nonce.strip_prefix(&client_nonce) != Some(nonce.as_str()) {
             return Err(Refusal::Untold("the final message has another nonce"));
         }
         let auth_message = format!("{messages},{}", last.without_proof);
