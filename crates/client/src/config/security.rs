@@ -31,6 +31,7 @@ pub(super) const fn settings<C: HasClient>() -> &'static [Setting<C>] {
         "sasl.password",
         "sasl.username",
         "ssl.cipher.suites",
+        "ssl.crl.location",
         "ssl.enabled.protocols",
         "ssl.endpoint.identification.algorithm",
         "ssl.key.password",

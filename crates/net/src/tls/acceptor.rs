@@ -7,9 +7,10 @@ use std::sync::Arc;
 use rustls::server::NoServerSessionStorage;
 use rustls::{ClientConnection, Connection, ServerConfig, ServerConnection};
 
+use super::certificate::Certificate;
 use super::store::Identity;
 use super::trust::{ClientVerifier, Trust};
-use super::{CertificateNames, TlsConnector, TlsFailure, TlsStream, suites};
+use super::{CertificateNames, StoreDigest, TlsConnector, TlsFailure, TlsStream, suites};
 use crate::{SecuritySettings, SettingError, Stream};
 
 /// Secures accepted connections.
@@ -17,6 +18,9 @@ use crate::{SecuritySettings, SettingError, Stream};
 pub struct TlsAcceptor {
     config: Arc<ServerConfig>,
     names: CertificateNames,
+    pub(super) settings: Arc<SecuritySettings>,
+    /// Of the files just before they were read.
+    pub(super) digest: StoreDigest,
 }
 
 impl TlsAcceptor {
@@ -26,6 +30,7 @@ impl TlsAcceptor {
     /// # Errors
     /// When a setting or a store cannot be used.
     pub fn new(settings: &SecuritySettings) -> Result<Self, SettingError> {
+        let digest = StoreDigest::read(settings);
         let identity = Identity::load(settings)?.ok_or_else(|| {
             let reason = "a TLS listener needs a key store; `klamm cert dev` makes one for trying it out";
             SettingError::new("ssl.keystore.location", reason)
@@ -43,7 +48,12 @@ impl TlsAcceptor {
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
         config.ignore_client_order = true;
-        Ok(Self { config: Arc::new(config), names: identity.names })
+        Ok(Self {
+            config: Arc::new(config),
+            names: identity.names,
+            settings: Arc::new(settings.clone()),
+            digest,
+        })
     }
 
     /// Returns the names in the server's own certificate.
@@ -94,8 +104,9 @@ impl TlsAcceptor {
     pub async fn accept(&self, stream: Stream) -> io::Result<(Stream, Option<String>)> {
         let session = ServerConnection::new(self.config.clone()).map_err(io::Error::other)?;
         let stream = TlsStream::handshake(stream, session.into()).await?;
-        let names = stream.peer_certificate().map(|certificate| CertificateNames::read(certificate));
-        let subject = names.transpose().map_err(io::Error::other)?.map(|names| names.subject);
+        let shown = stream.peer_certificate().map(|der| Certificate::parse(der)).transpose();
+        let subject =
+            shown.map_err(|error| io::Error::other(error.to_string()))?.map(|shown| shown.subject.text);
         Ok((Stream::Tls(stream), subject))
     }
 }

@@ -1,8 +1,9 @@
 //! Failures of TLS, worded so that they say which side refused what.
 
+use std::sync::Arc;
 use std::{fmt, io};
 
-use rustls::{AlertDescription, CertificateError, Error, InvalidMessage};
+use rustls::{AlertDescription, CertificateError, Error, InvalidMessage, OtherError};
 
 /// One side of a connection refused the other. It travels inside an [`io::Error`].
 #[derive(Debug, Clone, thiserror::Error)]
@@ -27,7 +28,7 @@ impl fmt::Display for TlsFailure {
                 write!(f, "{own} refused {peer}'s certificate: {}", fault(error))
             }
             Error::NoCertificatesPresented => {
-                write!(f, "{peer} showed no certificate, and {own} requires one")
+                write!(f, "{peer} showed no certificate, and {own} requires one; {KEPT_BACK}")
             }
             Error::AlertReceived(AlertDescription::CertificateRequired) => {
                 write!(f, "{peer} requires a certificate; set ssl.keystore.location")
@@ -47,13 +48,26 @@ impl fmt::Display for TlsFailure {
     }
 }
 
+const KEPT_BACK: &str = "a client also keeps back one whose issuer or kind of key is not accepted here";
 const COMPARE: &str = "compare ssl.enabled.protocols and ssl.cipher.suites of both sides";
 
-fn fault(error: &CertificateError) -> String {
+/// Why a certificate is refused, as a sentence about it.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct Reason(String);
+
+pub(super) fn refusal(reason: impl fmt::Display) -> CertificateError {
+    CertificateError::Other(OtherError(Arc::new(Reason(reason.to_string()))))
+}
+
+pub(super) fn fault(error: &CertificateError) -> String {
     match error {
-        CertificateError::UnknownIssuer | CertificateError::BadSignature => {
+        CertificateError::UnknownIssuer => {
             "no authority in the trust store has signed it; check ssl.truststore.location".to_owned()
         }
+        CertificateError::BadSignature => "the handshake is not signed by its key".to_owned(),
+        CertificateError::Revoked => "it is revoked".to_owned(),
+        CertificateError::Other(reason) => reason.to_string(),
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => "it has expired".to_owned(),
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
             "it is not valid yet; check the clocks".to_owned()
@@ -69,7 +83,7 @@ fn certificate_alert(alert: AlertDescription) -> Option<&'static str> {
         AlertDescription::CertificateRevoked => "it is revoked",
         AlertDescription::UnsupportedCertificate => "it is not made for this use",
         AlertDescription::BadCertificate | AlertDescription::CertificateUnknown => {
-            "check its issuer, its dates and its host names"
+            "check its issuer, its dates, its uses and its host names with `klamm cert check`"
         }
         _ => return None,
     })

@@ -1,4 +1,4 @@
-//! Java's own key store format, version 2.
+//! Java's own key store formats, JKS and JCEKS, version 2. They differ in how a key is protected.
 //!
 //! After a magic number, the version and a count come the entries: a tag, an alias, a date, and then a
 //! certificate, or a protected key with its chain. The file ends with a SHA-1 digest over the password, a
@@ -9,12 +9,16 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use x509_cert::der::Decode;
 use x509_cert::der::asn1::AnyRef;
 
+use super::encryption::decrypt_key;
 use super::store::{Opening, Store, StoreError};
 
 const MALFORMED: StoreError = StoreError::Malformed("JKS");
 const VERSION: usize = 2;
 const KEY_ENTRY: usize = 1;
 const CERTIFICATE_ENTRY: usize = 2;
+const SECRET_ENTRY: usize = 3;
+/// 1.3.6.1.4.1.42.2.17.1.1, the protection of keys in JKS.
+const JKS_PROTECTION: &[u8] = &[0x06, 0x0a, 0x2b, 6, 1, 4, 1, 42, 2, 17, 1, 1];
 const DIGEST_PHRASE: &[u8] = b"Mighty Aphrodite";
 
 /// Without a password the digest is not checked, as in Java.
@@ -39,21 +43,29 @@ pub(super) fn parse(bytes: &[u8], opening: Opening<'_>) -> Result<Store, StoreEr
                     (0..fields.number(4)?).map(|_| fields.certificate()).collect::<Result<_, _>>()?;
                 if opening.wants_key {
                     let key = unprotect(protected, opening.key_password.unwrap_or_default())?;
-                    return Ok(Store { key: Some(key), certificates: chain });
+                    return Ok(Store { key: Some(key), certificates: chain, ..Store::default() });
                 }
                 trusted.extend(chain.into_iter().next());
+            }
+            SECRET_ENTRY => {
+                return Err(StoreError::Unusable(
+                    "it holds a secret key, which only Java reads; convert it with `keytool -importkeystore`",
+                ));
             }
             _ => return Err(MALFORMED),
         }
     }
-    Ok(Store { key: None, certificates: trusted })
+    Ok(Store { certificates: trusted, ..Store::default() })
 }
 
-/// A protected key is a salt, the key XORed with a chain of digests that starts from the salt, and a digest
+/// A key of JKS is a salt, the key XORed with a chain of digests that starts from the salt, and a digest
 /// of the key.
 fn unprotect(der: &[u8], password: &str) -> Result<PrivateKeyDer<'static>, StoreError> {
     let parts = Vec::<AnyRef<'_>>::from_der(der).map_err(|_| MALFORMED)?;
-    let [_algorithm, data] = parts[..] else { return Err(MALFORMED) };
+    let [algorithm, data] = parts[..] else { return Err(MALFORMED) };
+    if !algorithm.value().starts_with(JKS_PROTECTION) {
+        return Ok(PrivateKeyDer::Pkcs8(decrypt_key(der, password)?.into()));
+    }
     let (salt, rest) = data.value().split_first_chunk::<SHA1_OUTPUT_LEN>().ok_or(MALFORMED)?;
     let (encrypted, expected) = rest.split_last_chunk::<SHA1_OUTPUT_LEN>().ok_or(MALFORMED)?;
     let masks = std::iter::successors(Some(sha1(password, salt)), |last| Some(sha1(password, last)));

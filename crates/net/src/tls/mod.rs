@@ -1,7 +1,7 @@
 //! TLS 1.2 and 1.3 by rustls, configured by Kafka's `ssl.*` settings.
 //!
 //! A [`TlsAcceptor`] secures accepted connections and a [`TlsConnector`] dialled ones. Both are immutable. To
-//! reload, compare [`StoreDigest`]s and build a new one; open connections keep the certificates that they
+//! reload, compare [`StoreDigest`]s and build a new one, as a [`RenewingAcceptor`] does; open connections keep the certificates that they
 //! began with.
 //!
 //! Invariants:
@@ -9,24 +9,48 @@
 //!   and time.
 //! - Renegotiation is refused, and a handshake message has at most 64 KiB.
 
+#[cfg(not(feature = "pkcs12"))]
+mod absent;
 mod acceptor;
+mod asn1;
+#[cfg(feature = "pkcs12")]
+mod ber;
 mod certificate;
+mod check;
 mod connector;
+#[cfg(feature = "pkcs12")]
+mod encryption;
 mod error;
 mod jks;
+mod name_constraints;
+mod names;
+mod path;
 mod pem;
+#[cfg(feature = "pkcs12")]
 mod pkcs12;
+mod policies;
 mod process;
+#[cfg(feature = "pkcs12")]
+mod rare;
+mod renewal;
+mod revocation;
+mod signature;
 mod store;
 mod stream;
 mod suites;
 mod trust;
 
+#[cfg(not(feature = "pkcs12"))]
+use self::{absent as encryption, absent as pkcs12, absent as rare};
 pub use acceptor::TlsAcceptor;
-pub use certificate::CertificateNames;
+pub use check::{Chain, Judge};
 pub use connector::TlsConnector;
 pub use error::TlsFailure;
+pub use names::CertificateNames;
 pub use process::{install_provider, machine_roots};
+#[cfg(feature = "pkcs12")]
+pub use rare::verify_es512;
+pub use renewal::RenewingAcceptor;
 pub use store::StoreDigest;
 pub use stream::TlsStream;
 pub(crate) use suites::provider;

@@ -1,4 +1,4 @@
-//! Keys and certificates in PEM.
+//! Keys, certificates and revocation lists in PEM.
 //!
 //! A value of a properties file has lost its line breaks, so line-based parsers cannot read it. Here white
 //! space means nothing.
@@ -7,7 +7,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use rustls::pki_types::PrivateKeyDer;
 
-use super::pkcs12::decrypt_key;
+use super::encryption::decrypt_key;
 use super::store::{Opening, Store, StoreError};
 
 const MALFORMED: StoreError = StoreError::Malformed("PEM");
@@ -22,6 +22,8 @@ pub(super) fn parse(bytes: &[u8], opening: Opening<'_>) -> Result<Store, StoreEr
         let (body, _) = rest.split_once("-----END").ok_or(MALFORMED)?;
         if label == "CERTIFICATE" {
             store.certificates.push(decode(body)?.into());
+        } else if label == "X509CRL" {
+            store.revocation_lists.push(decode(body)?);
         } else if label.ends_with("PRIVATEKEY") && opening.wants_key && store.key.is_none() {
             store.key = Some(key(label, body, opening.key_password)?);
         }

@@ -10,8 +10,12 @@ use std::sync::Arc;
 use ring::digest::{SHA256, digest};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use x509_cert::der::Decode;
+use x509_cert::der::asn1::AnyRef;
 
-use super::{CertificateNames, certificate, jks, pem, pkcs12};
+use super::certificate::Certificate;
+use super::signature::PublicKey;
+use super::{CertificateNames, jks, pem, pkcs12, rare};
 use crate::{SecuritySettings, SettingError};
 
 const KEY_STORE: &str = "ssl.keystore.location";
@@ -19,6 +23,8 @@ const KEY: &str = "ssl.keystore.key";
 const CHAIN: &str = "ssl.keystore.certificate.chain";
 pub(super) const TRUST_STORE: &str = "ssl.truststore.location";
 const TRUSTED: &str = "ssl.truststore.certificates";
+/// A client's name for the file of revocation lists, which is librdkafka's, and a node's.
+const REVOKED: [&str; 2] = ["ssl.crl.location", "klamm.ssl.crl.location"];
 
 /// All public authorities together have about 200 KiB.
 const STORE_BYTES_MAX: u64 = 16 * 1024 * 1024;
@@ -30,6 +36,7 @@ pub(super) struct Store {
     pub(super) key: Option<PrivateKeyDer<'static>>,
     /// With a key, its chain; otherwise all trusted certificates.
     pub(super) certificates: Vec<CertificateDer<'static>>,
+    pub(super) revocation_lists: Vec<Vec<u8>>,
 }
 
 /// How to open a store.
@@ -59,17 +66,18 @@ pub(super) enum StoreError {
 pub(super) struct Identity {
     pub(super) resolver: Arc<SingleCertAndKey>,
     pub(super) names: CertificateNames,
+    pub(super) certificates: Vec<CertificateDer<'static>>,
 }
 
 /// A digest of the files that the settings name. It differs once one of them was replaced.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct StoreDigest([Option<Vec<u8>>; 2]);
+pub struct StoreDigest([Option<Vec<u8>>; 4]);
 
 impl StoreDigest {
-    /// Reads the key store and the trust store. Waits for the disk.
+    /// Reads the key store, the trust store and the revocation lists. Waits for the disk.
     pub fn read(settings: &SecuritySettings) -> Self {
         let of = |name| Some(digest(&SHA256, &read_file(settings.get(name)?).ok()?).as_ref().to_vec());
-        Self([KEY_STORE, TRUST_STORE].map(of))
+        Self([KEY_STORE, TRUST_STORE, REVOKED[0], REVOKED[1]].map(of))
     }
 }
 
@@ -93,33 +101,46 @@ impl Identity {
         }
     }
 
-    fn new(Store { key, mut certificates }: Store) -> Result<Self, StoreError> {
+    fn new(Store { key, mut certificates, .. }: Store) -> Result<Self, StoreError> {
         let key =
             key.ok_or(StoreError::Unusable("it holds no private key; put the key beside its certificates"))?;
-        let key = rustls::crypto::ring::sign::any_supported_type(&key).map_err(|_| {
-            StoreError::Unusable("the key is not RSA of 2048 to 4096 bits, ECDSA P-256 or P-384, or Ed25519")
+        let key =
+            rustls::crypto::ring::sign::any_supported_type(&key).ok().or_else(|| rare::signing_key(&key));
+        let key = key.ok_or(StoreError::Unusable(if cfg!(feature = "pkcs12") {
+            "the key is not RSA of 2048 to 4096 bits, ECDSA P-256, P-384 or P-521, or Ed25519"
+        } else {
+            "the key is not RSA of 2048 to 4096 bits, ECDSA P-256 or P-384, or Ed25519"
+        }))?;
+        let public =
+            key.public_key().and_then(|info| AnyRef::from_der(&info).and_then(PublicKey::parse).ok());
+        let parsed = certificates.iter().map(|der| Certificate::parse(der)).collect::<Vec<_>>();
+        let is_own = |own: &Certificate| public.as_ref().is_some_and(|public| public.bytes == own.key.bytes);
+        let own = parsed
+            .iter()
+            .enumerate()
+            .find_map(|(at, own)| Some((at, own.as_ref().ok().filter(|own| is_own(own))?)));
+        let (at, own) = own.ok_or(match parsed.iter().all(Result::is_ok) {
+            true => StoreError::Unusable("it holds no certificate that belongs to the private key"),
+            false => StoreError::Malformed("X.509"),
         })?;
-        let own = key
-            .public_key()
-            .and_then(|public| certificates.iter().position(|c| certificate::has_key(c, &public)));
-        let own =
-            own.ok_or(StoreError::Unusable("it holds no certificate that belongs to the private key"))?;
-        certificates[..=own].rotate_right(1);
-        let names = CertificateNames::read(&certificates[0]).map_err(|_| StoreError::Malformed("X.509"))?;
-        Ok(Self { resolver: Arc::new(CertifiedKey::new(certificates, key).into()), names })
+        certificates[..=at].rotate_right(1);
+        let resolver = Arc::new(CertifiedKey::new(certificates.clone(), key).into());
+        Ok(Self { resolver, names: CertificateNames::of(own), certificates })
     }
 }
 
 /// Reads the trust store. Without one, the machine's root certificates are trusted.
-pub(super) fn trusted(settings: &SecuritySettings) -> Result<Vec<CertificateDer<'static>>, SettingError> {
+pub(super) fn trusted(settings: &SecuritySettings) -> Result<Store, SettingError> {
     let store_password = settings.get("ssl.truststore.password");
     let opening = Opening { wants_key: false, store_password, key_password: None };
     let certificates = |store: Store| match store.certificates.is_empty() {
         true => Err(StoreError::Unusable("it holds no certificate")),
-        false => Ok(store.certificates),
+        false => Ok(store),
     };
     match (settings.get(TRUST_STORE), settings.get(TRUSTED)) {
-        (None, None) => Ok(rustls_native_certs::load_native_certs().certs),
+        (None, None) => {
+            Ok(Store { certificates: rustls_native_certs::load_native_certs().certs, ..Store::default() })
+        }
         (Some(path), None) => open(path, opening)
             .and_then(certificates)
             .map_err(|error| SettingError::new(TRUST_STORE, format!("{path}: {error}"))),
@@ -130,19 +151,55 @@ pub(super) fn trusted(settings: &SecuritySettings) -> Result<Vec<CertificateDer<
     }
 }
 
+/// Returns whether the settings name no trust store.
+pub(super) fn is_default(settings: &SecuritySettings) -> bool {
+    settings.get(TRUST_STORE).or(settings.get(TRUSTED)).is_none()
+}
+
+/// Reads the file of revocation lists, in PEM or DER. Also returns the setting that names it.
+pub(super) fn revocation_lists(
+    settings: &SecuritySettings,
+) -> Result<(&'static str, Vec<Vec<u8>>), SettingError> {
+    let Some((name, path)) = REVOKED.into_iter().find_map(|name| Some((name, settings.get(name)?))) else {
+        return Ok((REVOKED[0], Vec::new()));
+    };
+    let refused = |reason: &dyn std::fmt::Display| SettingError::new(name, format!("{path}: {reason}"));
+    let bytes = read_file(path).map_err(|error| refused(&error))?;
+    if AnyRef::from_der(&bytes).is_ok() {
+        return Ok((name, vec![bytes]));
+    }
+    match pem::parse(&bytes, Opening { wants_key: false, store_password: None, key_password: None }) {
+        Ok(store) if !store.revocation_lists.is_empty() => Ok((name, store.revocation_lists)),
+        _ => Err(refused(&"it holds no revocation list in PEM or DER")),
+    }
+}
+
+/// Reads the certificates that the owner of a file would show, its own first. In PEM no key is needed.
+pub(super) fn chain(path: &str, password: Option<&str>) -> Result<Vec<CertificateDer<'static>>, StoreError> {
+    let (bytes, opening) =
+        (read_file(path)?, Opening { wants_key: true, store_password: password, key_password: password });
+    let store = match pem::parse(&bytes, Opening { wants_key: false, ..opening }) {
+        Ok(store) => store,
+        Err(_) => parse(&bytes, opening)?,
+    };
+    match store.certificates.is_empty() {
+        true => {
+            Err(StoreError::Unusable("it holds neither a key with its certificates, nor certificates in PEM"))
+        }
+        false => Ok(store.certificates),
+    }
+}
+
 fn open(path: &str, opening: Opening<'_>) -> Result<Store, StoreError> {
     parse(&read_file(path)?, opening)
 }
 
 pub(super) fn parse(bytes: &[u8], opening: Opening<'_>) -> Result<Store, StoreError> {
     match bytes {
-        [0xfe, 0xed, 0xfe, 0xed, ..] => jks::parse(bytes, opening),
-        [0xce, 0xce, 0xce, 0xce, ..] => {
-            Err(StoreError::Unusable("JCEKS is not supported; convert it with `keytool -importkeystore`"))
-        }
+        [0xfe, 0xed, 0xfe, 0xed, ..] | [0xce, 0xce, 0xce, 0xce, ..] => jks::parse(bytes, opening),
         // An ASN.1 sequence with a long length, which no text begins with.
-        [0x30, 0x80..=0x84, ..] if certificate::parse(bytes).is_ok() => {
-            Ok(Store { key: None, certificates: vec![bytes.to_vec().into()] })
+        [0x30, 0x80..=0x84, ..] if Certificate::parse(bytes).is_ok() => {
+            Ok(Store { certificates: vec![bytes.to_vec().into()], ..Store::default() })
         }
         [0x30, 0x80..=0x84, ..] => pkcs12::parse(bytes, opening),
         _ => pem::parse(bytes, opening),

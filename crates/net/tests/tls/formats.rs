@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use klamm_net::tls::TlsAcceptor;
+use klamm_net::tls::{RenewingAcceptor, TlsAcceptor};
 use klamm_net::{SecuritySettings, SettingError};
 
 use crate::{assert_says, connect, outcome, path, stores, usual, with};
@@ -77,5 +77,20 @@ fn damaged_stores_are_refused_without_a_panic() {
             changed[at] ^= 0xff;
             drop(load(&changed, settings.clone()));
         }
+    }
+}
+
+#[tokio::test]
+async fn a_replaced_store_is_served_if_it_is_usable_and_valid() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::copy(path("server.pem"), &file).unwrap();
+    let settings = with(usual(), "ssl.keystore.location", file.path().to_str().unwrap());
+    let acceptor = RenewingAcceptor::new(TlsAcceptor::new(&settings).unwrap());
+    let first = acceptor.config().await;
+    for (store, is_served) in
+        [("../java/make.sh", false), ("../java/chains/not-yet.pem", false), ("server.jks", true)]
+    {
+        fs::write(&file, fs::read(path(store)).unwrap()).unwrap();
+        assert_eq!(!std::sync::Arc::ptr_eq(&first, &acceptor.config().await), is_served, "{store}");
     }
 }

@@ -2,6 +2,8 @@
 
 mod formats;
 mod hostile;
+mod java;
+mod revocation;
 mod transfer;
 mod trust;
 

@@ -19,7 +19,6 @@ async fn servers_and_clients_are_judged_alike() {
         ("version-1-expired.pem", "version-1-expired.pem", "it has expired"),
         ("version-1-forged.pem", "ca.pem", UNTRUSTED),
         ("version-1-of-leaf.pem", "version-1.pem", UNTRUSTED),
-        ("version-1-constrained.pem", "constrained.pem", UNTRUSTED),
     ];
     for (shown, trusted, expected) in cases {
         for version in ["TLSv1.2", "TLSv1.3"] {
@@ -39,6 +38,7 @@ async fn the_host_name_is_checked_unless_that_is_switched_off() {
         ("other-name.pem", "ca.pem"),
         ("long-name.pem", "ca.pem"),
         ("common-name-constrained.pem", "constrained.pem"),
+        ("version-1-constrained.pem", "constrained.pem"),
     ];
     for (shown, trusted) in cases {
         let (server, client) = (stores(shown, "ca.pem"), stores("server.pem", trusted));
@@ -75,4 +75,17 @@ async fn versions_and_suites_have_to_overlap() {
         assert_says(&outcome(connect(&server, &client).await.1), name);
         assert_eq!(outcome(connect(&client, &client).await.1), "accepted");
     }
+}
+
+#[test]
+fn es512_is_checked_with_the_whole_message() {
+    use klamm_net::tls::verify_es512;
+    use p521::ecdsa::signature::Signer;
+
+    let key = p521::ecdsa::SigningKey::from_slice(&[1; 66]).unwrap();
+    let (point, signature): (_, p521::ecdsa::Signature) =
+        (key.verifying_key().to_sec1_point(false), key.sign(b"a.b"));
+    let verifies = |message: &[u8], signature: &[u8]| verify_es512(point.as_bytes(), message, signature);
+    assert!(verifies(b"a.b", &signature.to_bytes()));
+    assert!(!verifies(b"a.c", &signature.to_bytes()) && !verifies(b"a.b", &[0; 132]));
 }

@@ -1,0 +1,254 @@
+//! Names in certificates: how they are written, and when they are equal.
+//!
+//! Distinguished names are written exactly as Java 17 writes them (RFC 2253), because ACLs and `super.users`
+//! hold them as text.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use x509_cert::attr::AttributeTypeAndValue;
+use x509_cert::der::asn1::AnyRef;
+use x509_cert::der::{self, Encode, Tag, Tagged};
+use x509_cert::name::{Name, RelativeDistinguishedName};
+
+use super::asn1;
+use super::certificate::Certificate;
+
+/// Attributes that have a keyword. All others are written as an OID and hexadecimal DER.
+const KEYWORDS: [(&str, &str); 9] = [
+    (COMMON_NAME, "CN"),
+    ("2.5.4.6", "C"),
+    ("2.5.4.7", "L"),
+    ("2.5.4.8", "ST"),
+    ("2.5.4.9", "STREET"),
+    ("2.5.4.10", "O"),
+    ("2.5.4.11", "OU"),
+    ("0.9.2342.19200300.100.1.1", "UID"),
+    ("0.9.2342.19200300.100.1.25", "DC"),
+];
+const COMMON_NAME: &str = "2.5.4.3";
+pub(super) const EMAIL_ADDRESS: &str = "1.2.840.113549.1.9.1";
+
+/// The names that a certificate is valid for, and when.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CertificateNames {
+    /// The distinguished name, such as `CN=alice,O=Example`.
+    pub subject: String,
+    /// Host names and addresses among the subject alternative names.
+    pub hosts: BTreeSet<String>,
+    /// The beginning of its validity, in milliseconds since 1970.
+    pub begins_ms: i64,
+    /// The end of its validity, in milliseconds since 1970.
+    pub expires_ms: i64,
+}
+
+/// A subject or an issuer. Two are equal if they differ only in letter case and blanks.
+#[derive(Debug, Clone)]
+pub(super) struct DistinguishedName {
+    pub(super) der: Vec<u8>,
+    pub(super) text: String,
+    /// The parts from the most general on, in the form in which they are compared.
+    pub(super) canonical: Vec<String>,
+    name: Name,
+}
+
+/// An alternative name, or the base of a name constraint. Text is in lower case.
+#[derive(Debug, Clone)]
+pub(super) enum GeneralName {
+    Email(String),
+    Dns(String),
+    Directory(DistinguishedName),
+    Uri(String),
+    /// An address, followed by its mask in a constraint.
+    Address(Vec<u8>),
+    /// A name of another kind, by the number of its tag.
+    Other(u32),
+}
+
+impl CertificateNames {
+    pub(super) fn of(certificate: &Certificate) -> Self {
+        let host = |name: &GeneralName| match name {
+            GeneralName::Dns(_) | GeneralName::Address(_) => Some(name.text()),
+            _ => None,
+        };
+        Self {
+            subject: certificate.subject.text.clone(),
+            hosts: certificate.alternative_names.iter().filter_map(host).collect(),
+            begins_ms: certificate.begins_s as i64 * 1000,
+            expires_ms: certificate.expires_s as i64 * 1000,
+        }
+    }
+}
+
+impl DistinguishedName {
+    pub(super) fn parse(value: AnyRef<'_>) -> der::Result<Self> {
+        let name: Name = asn1::decode(value)?;
+        let (mut parts, canonical) = (parts(&name, written)?, parts(&name, canonical)?);
+        parts.reverse();
+        Ok(Self { der: value.to_der()?, text: parts.join(","), canonical, name })
+    }
+
+    /// Returns the values of an attribute, from the most general on.
+    pub(super) fn values(&self, id: &str) -> Vec<String> {
+        self.name.iter().filter(|attribute| attribute.oid.to_string() == id).filter_map(decoded).collect()
+    }
+
+    pub(super) fn common_name(&self) -> Option<String> {
+        self.values(COMMON_NAME).pop()
+    }
+}
+
+impl PartialEq for DistinguishedName {
+    fn eq(&self, other: &Self) -> bool {
+        self.canonical == other.canonical
+    }
+}
+
+impl GeneralName {
+    pub(super) fn parse(value: AnyRef<'_>) -> der::Result<Self> {
+        let text = || String::from_utf8_lossy(value.value()).to_ascii_lowercase();
+        Ok(match asn1::context(value).ok_or_else(asn1::malformed)? {
+            1 => Self::Email(text()),
+            2 => Self::Dns(text()),
+            4 => Self::Directory(DistinguishedName::parse(der::Decode::from_der(value.value())?)?),
+            6 => Self::Uri(text()),
+            7 => Self::Address(value.value().to_vec()),
+            number => Self::Other(number),
+        })
+    }
+
+    pub(super) fn of_host(host: &str) -> Self {
+        match host.parse() {
+            Ok(IpAddr::V4(address)) => Self::Address(address.octets().to_vec()),
+            Ok(IpAddr::V6(address)) => Self::Address(address.octets().to_vec()),
+            Err(_) => Self::Dns(host.strip_suffix('.').unwrap_or(host).to_ascii_lowercase()),
+        }
+    }
+
+    pub(super) fn text(&self) -> String {
+        match self {
+            Self::Email(text) | Self::Dns(text) | Self::Uri(text) => text.clone(),
+            Self::Directory(name) => name.text.clone(),
+            Self::Address(bytes) => {
+                let v4 = <[u8; 4]>::try_from(&bytes[..]).map(IpAddr::from);
+                let address = v4.or(<[u8; 16]>::try_from(&bytes[..]).map(IpAddr::from));
+                address.map_or_else(|_| hex(bytes), |address| address.to_string())
+            }
+            Self::Other(number) => format!("of kind {number}"),
+        }
+    }
+}
+
+/// Returns whether a certificate stands for a host. As in Java, its common name counts only if it has no DNS
+/// names, and never for an address.
+pub(super) fn is_for_host(certificate: &Certificate, host: &GeneralName) -> bool {
+    let names = &certificate.alternative_names;
+    let is_dns = |name: &GeneralName| matches!(name, GeneralName::Dns(_));
+    match host {
+        GeneralName::Dns(host) if !names.iter().any(is_dns) => {
+            certificate.subject.common_name().is_some_and(|name| covers(&name.to_ascii_lowercase(), host))
+        }
+        _ => names.iter().any(|name| match (name, host) {
+            (GeneralName::Dns(name), GeneralName::Dns(host)) => covers(name, host),
+            (GeneralName::Address(own), GeneralName::Address(address)) => own == address,
+            _ => false,
+        }),
+    }
+}
+
+/// A star stands for any part of the first label, if another label follows.
+fn covers(pattern: &str, host: &str) -> bool {
+    let (Some((first, domain)), Some((label, parent))) = (pattern.split_once('.'), host.split_once('.'))
+    else {
+        return pattern == host;
+    };
+    let is_label = match first.split_once('*') {
+        Some((start, end)) => label.strip_prefix(start).is_some_and(|rest| rest.ends_with(end)),
+        None => first == label,
+    };
+    is_label && domain == parent
+}
+
+fn parts(name: &Name, write: fn(&AttributeTypeAndValue) -> Option<String>) -> der::Result<Vec<String>> {
+    let attribute = |attribute: &AttributeTypeAndValue| {
+        let id = attribute.oid.to_string();
+        let keyword = KEYWORDS.iter().find(|(known, _)| *known == id).map(|(_, keyword)| *keyword);
+        der::Result::Ok(match (keyword, write(attribute)) {
+            (Some(keyword), Some(text)) => format!("{keyword}={}", escape(&text)),
+            _ => format!("{}=#{}", keyword.unwrap_or(&id), hex(&attribute.value.to_der()?)),
+        })
+    };
+    let part = |part: &RelativeDistinguishedName| {
+        Ok(part.iter().map(attribute).collect::<der::Result<Vec<_>>>()?.join("+"))
+    };
+    name.iter_rdn().map(part).collect()
+}
+
+/// Java 17 reads every kind of string as UTF-8 here, also those that are not.
+fn written(attribute: &AttributeTypeAndValue) -> Option<String> {
+    use Tag::{BmpString, Ia5String, PrintableString, TeletexString, Utf8String};
+    matches!(attribute.value.tag(), Utf8String | PrintableString | Ia5String | TeletexString | BmpString)
+        .then(|| String::from_utf8_lossy(attribute.value.value()).into_owned())
+}
+
+fn canonical(attribute: &AttributeTypeAndValue) -> Option<String> {
+    let text = decoded(attribute)
+        .filter(|_| matches!(attribute.value.tag(), Tag::Utf8String | Tag::PrintableString))?;
+    Some(text.split(' ').filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ").to_lowercase())
+}
+
+fn decoded(attribute: &AttributeTypeAndValue) -> Option<String> {
+    let bytes = attribute.value.value();
+    match attribute.value.tag() {
+        Tag::Utf8String | Tag::PrintableString | Tag::Ia5String | Tag::TeletexString => {
+            String::from_utf8(bytes.to_vec()).ok()
+        }
+        Tag::BmpString => {
+            let (units, []) = bytes.as_chunks() else { return None };
+            char::decode_utf16(units.iter().copied().map(u16::from_be_bytes)).collect::<Result<_, _>>().ok()
+        }
+        _ => None,
+    }
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+fn escape(text: &str) -> String {
+    const BLANK: [char; 2] = [' ', '\r'];
+    let inner = text.len() - text.trim_start_matches(BLANK).len()..text.trim_end_matches(BLANK).len();
+    let mut escaped = String::new();
+    for (at, c) in text.char_indices() {
+        match c {
+            '\0' => escaped.push_str("\\00"),
+            c if ",=+<>#;\"\\".contains(c) || !inner.contains(&at) => escaped.extend(['\\', c]),
+            c => escaped.push(c),
+        }
+    }
+    escaped
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_star_covers_one_label() {
+        for (pattern, host) in
+            [("*.a.test", "b.a.test"), ("*.brokers", "b.brokers"), ("b*1.test", "b-1.test")]
+        {
+            assert!(covers(pattern, host), "{pattern} {host}");
+        }
+        let others = [
+            ("*", "a"),
+            ("*.test", "test"),
+            ("*.test", "a.b.test"),
+            ("a.*", "a.test"),
+            ("ab*ba.test", "aba.test"),
+        ];
+        for (pattern, host) in others {
+            assert!(!covers(pattern, host), "{pattern} {host}");
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! Revocation lists (RFC 5280, 5) from files. Nothing is fetched.
+//!
+//! A list only ever refuses certificates. So one that is out of date still counts, and the certificates of an
+//! authority without a list are accepted.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use x509_cert::der::{self, Tag, Tagged};
+
+use super::asn1::{self, malformed};
+use super::certificate::{Certificate, Extension, date};
+use super::names::DistinguishedName;
+use super::signature::Signed;
+
+/// Marks an entry for a certificate of another authority.
+const CERTIFICATE_ISSUER: &str = "2.5.29.29";
+
+/// The revoked serial numbers, by the canonical name of their issuer.
+#[derive(Debug, Default)]
+pub(super) struct Revocations(BTreeMap<Vec<String>, BTreeSet<Vec<u8>>>);
+
+struct List {
+    signed: Signed,
+    issuer: DistinguishedName,
+    next_update_s: Option<u64>,
+    serials: Vec<Vec<u8>>,
+    is_indirect: bool,
+}
+
+impl Revocations {
+    /// Adds a list. Its signature is checked if its issuer is among the `trusted`.
+    pub(super) fn add(&mut self, bytes: &[u8], trusted: &[Certificate], now_s: u64) -> Result<(), String> {
+        let list = List::parse(bytes).map_err(|_| "this is not a valid revocation list")?;
+        let name = &list.issuer.text;
+        let mut issuers = trusted.iter().filter(|trusted| trusted.subject == list.issuer).peekable();
+        let is_other =
+            |issuer: &Certificate| issuer.key.check().is_ok() && list.signed.is_by(&issuer.key) == Ok(false);
+        if issuers.peek().is_some() && issuers.all(is_other) {
+            return Err(format!(
+                "the revocation list of {name} is not signed by the trusted authority of that name"
+            ));
+        }
+        if list.is_indirect {
+            return Err(format!(
+                "the revocation list of {name} speaks for other authorities, which is not supported"
+            ));
+        }
+        if let Some(due_s) = list.next_update_s.filter(|due_s| *due_s < now_s) {
+            tracing::warn!(
+                "the revocation list of {name} was to be replaced by {}; it still counts",
+                date(due_s)
+            );
+        }
+        self.0.entry(list.issuer.canonical).or_default().extend(list.serials);
+        Ok(())
+    }
+
+    pub(super) fn has(&self, certificate: &Certificate) -> bool {
+        self.0.get(&certificate.issuer.canonical).is_some_and(|serials| serials.contains(&certificate.serial))
+    }
+
+    pub(super) fn has_lists(&self) -> bool {
+        !self.0.is_empty()
+    }
+}
+
+impl List {
+    fn parse(bytes: &[u8]) -> der::Result<Self> {
+        let (signed, fields) = Signed::parse(bytes)?;
+        let has_version = fields.first().is_some_and(|first| first.tag() == Tag::Integer);
+        let [_algorithm, issuer, this_update, ref rest @ ..] = fields[usize::from(has_version)..] else {
+            return Err(malformed());
+        };
+        asn1::seconds(this_update)?;
+        let (issuer, next_update_s) =
+            (DistinguishedName::parse(issuer)?, rest.first().and_then(|time| asn1::seconds(*time).ok()));
+        let mut list = Self { signed, issuer, next_update_s, serials: Vec::new(), is_indirect: false };
+        let entries = rest.iter().find(|field| field.tag() == Tag::Sequence);
+        for entry in entries.map_or(Ok(Vec::new()), |entries| asn1::items(*entries))? {
+            let fields = asn1::items(entry)?;
+            list.serials.push(asn1::content(*fields.first().ok_or_else(malformed)?, Tag::Integer)?.to_vec());
+            let extensions = fields.get(2).map_or(Ok(Vec::new()), |list| Extension::parse_all(*list))?;
+            list.is_indirect |=
+                extensions.iter().any(|extension| asn1::is_id(&extension.id, CERTIFICATE_ISSUER));
+        }
+        Ok(list)
+    }
+}
