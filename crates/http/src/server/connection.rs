@@ -13,6 +13,7 @@ use hyper::body::{Frame, Incoming, SizeHint};
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use klamm_net::AsyncStream;
+use klamm_net::tls::RenewingAcceptor;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -24,7 +25,7 @@ use crate::places::Place;
 /// What the connections of a port share.
 #[derive(Clone)]
 pub(super) struct Port {
-    pub(super) tls: Option<tokio_rustls::TlsAcceptor>,
+    pub(super) tls: Option<Arc<RenewingAcceptor>>,
     pub(super) handler: Handler,
     /// Its sender is dropped when the server stops.
     pub(super) stopped: watch::Receiver<()>,
@@ -79,7 +80,7 @@ impl Connection {
 
     async fn secure(&self, socket: TcpStream, peer: SocketAddr) -> io::Result<Box<dyn AsyncStream>> {
         let Some(tls) = &self.port.tls else { return Ok(Box::new(socket)) };
-        let secured = tls.accept(socket).await;
+        let secured = tokio_rustls::TlsAcceptor::from(tls.config().await).accept(socket).await;
         Ok(Box::new(
             secured.inspect_err(|error| tracing::info!("the TLS handshake with {peer} failed: {error}"))?,
         ))

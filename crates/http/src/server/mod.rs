@@ -11,7 +11,7 @@ use std::sync::Arc;
 use axum::extract::Request;
 use axum::response::Response;
 use klamm_net::BoxFuture;
-use klamm_net::tls::TlsAcceptor;
+use klamm_net::tls::{RenewingAcceptor, TlsAcceptor};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
@@ -33,7 +33,7 @@ pub fn serve(
     handler: Handler,
 ) -> BoxFuture<'static, Infallible> {
     let (running, stopped) = watch::channel(());
-    let port = Port { tls: tls.map(|tls| tls.config().into()), handler, stopped };
+    let port = Port { tls: tls.map(|tls| Arc::new(RenewingAcceptor::new(tls.clone()))), handler, stopped };
     Box::pin(async move {
         let (_running, mut places) = (running, Places::default());
         loop {
