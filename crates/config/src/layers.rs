@@ -45,9 +45,11 @@ impl Source {
 /// to it.
 #[derive(Debug, Clone, Default)]
 pub struct Layers {
-    file: Arc<Values>,
-    cluster: Values,
-    broker: Values,
+    pub(crate) file: Arc<Values>,
+    /// The file's values that have variables, as they are written.
+    pub(crate) variables: Arc<Values>,
+    pub(crate) cluster: Values,
+    pub(crate) broker: Values,
 }
 
 impl Layers {
@@ -79,7 +81,10 @@ impl Layers {
                 .collect()
         };
         let (cluster, broker) = (keep(cluster, false), keep(broker, true));
-        (Self { file: Arc::clone(&self.file), cluster, broker }, ignored)
+        (
+            Self { file: Arc::clone(&self.file), variables: Arc::clone(&self.variables), cluster, broker },
+            ignored,
+        )
     }
 
     /// What the file, or the command line, sets.

@@ -12,6 +12,7 @@ mod layers;
 mod names;
 mod node_config;
 mod remote_config;
+mod secrets;
 mod security_config;
 mod snapshot;
 #[cfg(test)]
@@ -40,5 +41,6 @@ pub use layers::{Layers, Source, Values};
 pub use names::{Name, classify};
 pub use node_config::{Listener, NodeConfig, Roles, SecurityProtocol, absolute_log_dir};
 pub use remote_config::RemoteConfig;
+pub use secrets::SecretError;
 pub use security_config::SecurityConfig;
 pub use topic_config::{CleanupPolicy, CompressionType, MessageTimestampType, TopicConfig, TopicConfigError};

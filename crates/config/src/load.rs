@@ -266,13 +266,15 @@ pub fn load(options: &Options) -> Result<Loaded, LoadError> {
     let broker = BrokerConfig::new(&layers).map_err(Problem::from)?;
     broker.check_cordoned(&node.log_dirs).map_err(Problem::from)?;
     made.check_listener_names(&node);
-    Ok(Loaded { layers, node, broker, warnings: made.warnings })
+    Ok(Loaded { layers: layers.with_variables(made.variables), node, broker, warnings: made.warnings })
 }
 
 /// Settings made so far, the last value of each name, and where it comes from.
 #[derive(Default)]
 struct Made {
     entries: BTreeMap<String, (String, Origin)>,
+    /// The values that had variables, as they were written.
+    variables: Values,
     warnings: Vec<Warning>,
 }
 
@@ -314,7 +316,10 @@ impl Made {
         let mut problems = Vec::new();
         for (name, (value, origin)) in &mut self.entries {
             match providers.resolve(value) {
-                Ok(resolved) => *value = resolved.unwrap_or_else(|| std::mem::take(value)),
+                Ok(Some(resolved)) => {
+                    drop(self.variables.insert(name.clone(), std::mem::replace(value, resolved)))
+                }
+                Ok(None) => {}
                 Err(error) if names::setting_of(name).is_some() => {
                     problems.push(Problem::Unresolved { origin: origin.clone(), name: name.clone(), error });
                 }

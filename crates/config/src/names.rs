@@ -104,6 +104,7 @@ const REMOVED_PREFIXES: &[&str] = &["password.encoder.", "topic.flush.", "topic.
 const UNSAFE_TO_MISS: &[&[&str]] = &[
     &["authorizer.class.name"],
     &["klamm.console.read.only"],
+    &["klamm.ssl.crl.location"],
     &["listener.security.protocol.map"],
     &["listeners"],
     &["principal.builder.class"],
@@ -159,7 +160,7 @@ pub(crate) fn setting_of(name: &str) -> Option<&'static Setting> {
 
 /// Whether Klamm acts on this setting where it is made for one listener: those of TLS and SASL.
 pub(crate) fn counts_for_listeners(setting: &Setting) -> bool {
-    let is_security = ["ssl.", "sasl.", "connections.max.reauth", "principal."].iter();
+    let is_security = ["ssl.", "klamm.ssl.", "sasl.", "connections.max.reauth", "principal."].iter();
     setting.status == Status::Done && is_security.copied().any(|prefix| setting.name.starts_with(prefix))
 }
 

@@ -47,6 +47,8 @@ settings! { pub(super) SECURITY:
         "Password of the trust store.";
     password "ssl.truststore.certificates" = null, any, per_broker, done:
         "Trusted certificates in PEM, in place of a file.";
+    string "klamm.ssl.crl.location" = null, any, per_broker, done:
+        "File with revocation lists, in PEM or DER; the certificates on them are refused.";
     string "ssl.keymanager.algorithm" = "SunX509", any, per_broker, moot:
         "Java algorithm of the key manager.";
     string "ssl.trustmanager.algorithm" = "PKIX", any, per_broker, moot:
