@@ -5,8 +5,11 @@
 //! tickets through [`kerberos`].
 
 mod endpoint;
+mod java_options;
 pub mod kerberos;
 mod password;
+mod plugins;
+pub mod strimzi;
 mod token;
 
 use std::sync::Arc;
@@ -18,6 +21,8 @@ use klamm_security::jaas::{self, LoginModule};
 use klamm_security::sasl::{Client, Login, Mechanism};
 
 pub use self::endpoint::Endpoint;
+pub use self::java_options::JavaOptions;
+pub use self::plugins::built_in_class;
 
 /// The setting that holds the login module.
 pub const JAAS: &str = "sasl.jaas.config";
@@ -54,24 +59,6 @@ pub fn login_module(settings: &SecuritySettings) -> Result<LoginModule, SettingE
     Ok(modules.pop().unwrap_or_default())
 }
 
-/// Returns the simple name of the class in a setting.
-///
-/// # Errors
-/// When the class is a plugin. Ignoring it could let in clients that it would refuse.
-pub fn built_in_class<'s>(
-    settings: &'s SecuritySettings,
-    name: &'static str,
-) -> Result<Option<&'s str>, SettingError> {
-    match settings.get(name) {
-        None => Ok(None),
-        Some(class) if class.starts_with("org.apache.kafka.common.security.") => Ok(class.rsplit('.').next()),
-        Some(class) => Err(SettingError::new(
-            name,
-            format!("Klamm cannot load the Java plugin {class}; remove the setting"),
-        )),
-    }
-}
-
 fn authenticator(settings: &SecuritySettings) -> Result<Arc<dyn Authenticator>, SettingError> {
     const NAME: &str = "sasl.mechanism";
     let name = settings.get(NAME).or(settings.get("sasl.mechanisms")).unwrap_or("GSSAPI");
@@ -79,6 +66,14 @@ fn authenticator(settings: &SecuritySettings) -> Result<Arc<dyn Authenticator>, 
         let known: Vec<_> = Mechanism::ALL.iter().map(|mechanism| mechanism.name()).collect();
         SettingError::new(NAME, format!("{name} is not one of {}", known.join(", ")))
     })?;
+    let mut settings = settings.clone();
+    if settings.get_even_empty(JAAS).is_none() && settings.get("sasl.username").is_none() {
+        JavaOptions::of_process().complete(&mut settings, &["KafkaClient"], mechanism)?;
+    }
+    if mechanism == Mechanism::OauthBearer {
+        strimzi::translate(&mut settings)?;
+    }
+    let settings = &settings;
     built_in_class(settings, "sasl.login.callback.handler.class")?;
     let module = login_module(settings)?;
     Ok(match mechanism {

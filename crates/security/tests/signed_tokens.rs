@@ -29,7 +29,7 @@ impl Provider {
         let [x, y] = [&point[..32], &point[32..]].map(|part| URL_SAFE_NO_PAD.encode(part));
         let key = json!({"kty": "EC", "crv": "P-256", "kid": "one", "use": "sig", "x": x, "y": y});
         let secret = json!({"kty": "oct", "kid": "two", "k": "c2VjcmV0"});
-        Jwks::parse(&json!({ "keys": [secret, key] }).to_string()).unwrap()
+        Jwks::parse(&json!({ "keys": [secret, key] }).to_string(), |_, _, _| false).unwrap()
     }
 
     fn token(&self, header: &Value, claims: &Value) -> String {
@@ -69,6 +69,23 @@ fn a_valid_token_names_its_user() {
 }
 
 #[test]
+fn the_time_of_issue_may_lie_ahead_and_the_type_can_be_required() {
+    let provider = Provider::new();
+    let is_accepted = |policy: &SignedPolicy, name, value| {
+        policy
+            .check(&provider.token(&header(), &with(claims(), name, value)), &provider.keys(), NOW_MS)
+            .is_ok()
+    };
+    assert!(is_accepted(&policy(), "iat", json!(NOW_MS / 1000 + 120)));
+    let typed = SignedPolicy { requires_bearer_type: true, ..policy() };
+    let claims = [("typ", "Bearer"), ("token_type", "Bearer"), ("typ", "ID"), ("other", "Bearer")];
+    assert_eq!(
+        claims.map(|(name, value)| is_accepted(&typed, name, json!(value))),
+        [true, true, false, false]
+    );
+}
+
+#[test]
 fn every_other_token_is_refused() {
     let provider = Provider::new();
     let past = NOW_MS / 1000 - 31;
@@ -88,4 +105,15 @@ fn every_other_token_is_refused() {
     let keys = provider.keys();
     let accepted = tokens.iter().filter(|(_, token)| policy().check(token, &keys, NOW_MS).is_ok());
     assert_eq!(accepted.map(|(name, _)| *name).collect::<Vec<_>>(), [] as [&str; 0]);
+}
+
+#[test]
+fn a_key_on_p521_checks_only_es512_and_may_lack_leading_zeros() {
+    let [x, y] = [65, 66].map(|size| URL_SAFE_NO_PAD.encode(vec![1; size]));
+    let set = json!({"keys": [{"kty": "EC", "crv": "P-521", "x": x, "y": y}]}).to_string();
+    let keys = Jwks::parse(&set, |point, _, _| point.len() == 133 && point.starts_with(&[4, 0, 1])).unwrap();
+    let token = |algorithm: &str| Provider::new().token(&json!({"alg": algorithm}), &claims());
+    let accepted =
+        ["ES512", "ES256", "none"].map(|algorithm| policy().check(&token(algorithm), &keys, NOW_MS).is_ok());
+    assert_eq!(accepted, [true, false, false]);
 }

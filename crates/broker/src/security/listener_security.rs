@@ -1,8 +1,9 @@
 //! One listener's security at one moment: its certificate, its logins, and how this node dials others on it.
 
 use klamm_config::{Layers, SecurityConfig, SecurityProtocol};
+use klamm_login::{JAAS, JavaOptions, strimzi};
 use klamm_net::peer::LinkSecurity;
-use klamm_net::tls::TlsAcceptor;
+use klamm_net::tls::{Chain, Judge, TlsAcceptor};
 use klamm_net::{SecuritySettings, SettingError};
 use klamm_security::Principal;
 use klamm_security::sasl::Mechanism;
@@ -65,9 +66,38 @@ impl ListenerUse {
         settings
     }
 
+    /// Returns the settings of a mechanism, with its module of the JAAS file unless a setting holds one, and
+    /// with Strimzi's options translated. Waits for the disk.
+    pub(super) fn sasl_settings(
+        &self,
+        layers: &Layers,
+        mechanism: Mechanism,
+    ) -> Result<SecuritySettings, SettingError> {
+        let mut settings = self.settings(layers, Some(mechanism.name()));
+        if settings.get(JAAS).is_none() {
+            // Set to nothing, it keeps the file's section for clients from counting.
+            settings.set(JAAS, "");
+            let own = format!("{}.KafkaServer", self.name.to_lowercase());
+            JavaOptions::of_process().complete(&mut settings, &[&own, "KafkaServer"], mechanism)?;
+        }
+        if mechanism == Mechanism::OauthBearer {
+            strimzi::translate(&mut settings)?;
+        }
+        Ok(settings)
+    }
+
     /// Returns the settings by which this node logs in to others.
-    pub(super) fn own_settings(&self, layers: &Layers) -> SecuritySettings {
-        self.settings(layers, self.mechanism_setting.map(|name| layers.text(name).unwrap_or("GSSAPI").trim()))
+    pub(super) fn own_settings(&self, layers: &Layers) -> Result<SecuritySettings, SettingError> {
+        let name = self.mechanism_setting.map(|name| layers.text(name).unwrap_or("GSSAPI").trim());
+        match name.and_then(|name| name.parse().ok()).filter(|_| self.protocol.has_sasl()) {
+            Some(mechanism) => self.sasl_settings(layers, mechanism),
+            None => Ok(self.settings(layers, name)),
+        }
+    }
+
+    /// Returns the layers with the present values of config providers. Waits for the disk.
+    pub(super) fn with_current_secrets(&self, layers: &Layers) -> Result<Layers, SettingError> {
+        layers.with_current_secrets(&self.name).map_err(|error| SettingError::new(error.name, error.reason))
     }
 
     pub(super) fn error(&self, error: SettingError) -> ListenerSecurityError {
@@ -82,7 +112,7 @@ impl ListenerSecurity {
         listener: &ListenerUse,
         before: Option<&Self>,
     ) -> Result<Self, SettingError> {
-        let (protocol, own) = (listener.protocol, listener.own_settings(layers));
+        let (protocol, own) = (listener.protocol, listener.own_settings(layers)?);
         if protocol != SecurityProtocol::Plaintext {
             klamm_login::built_in_class(&own, "principal.builder.class")?;
         }
@@ -108,6 +138,23 @@ impl ListenerSecurity {
         self.protocol.has_sasl() || self.tls.as_ref().is_some_and(requires_certificate)
     }
 
+    /// Checks at the start that nodes with this listener's stores could connect to each other. Their stores
+    /// may differ, so only a certificate that lacks a use is sure to be refused.
+    pub(super) fn check_between_nodes(&self, name: &str, has_peers: bool) -> Result<(), SettingError> {
+        let Some(tls) = self.tls.as_ref().filter(|_| self.outgoing.tls.is_some()) else { return Ok(()) };
+        let Err(error) = tls.acceptor.check_accepts(&tls.settings) else { return Ok(()) };
+        match Chain::of_key_store(&tls.settings)?.map(|chain| chain.check_both_uses()) {
+            Some(Err(reason)) if has_peers && asks_for_certificates(&tls.settings) => Err(SettingError::new(
+                KEY_STORE,
+                format!("nodes show this certificate to each other as servers and as clients, but {reason}"),
+            )),
+            _ => {
+                tracing::warn!("listener {name}: {error}");
+                Ok(())
+            }
+        }
+    }
+
     /// Checks that replacing `before` locks out neither clients nor other nodes.
     pub(super) fn check_replaces(&self, before: &Self, now_ms: i64) -> Result<(), SettingError> {
         let (Some(tls), Some(before)) = (&self.tls, &before.tls) else { return Ok(()) };
@@ -115,6 +162,9 @@ impl ListenerSecurity {
         let refuse = |reason: String| Err(SettingError::new(KEY_STORE, reason));
         if new != old && new.expires_ms < now_ms {
             return refuse("the new certificate has expired".to_owned());
+        }
+        if new != old && new.begins_ms > now_ms && old.begins_ms <= now_ms {
+            return refuse("the new certificate is not valid yet".to_owned());
         }
         if new.subject != old.subject && !tls.settings.is_true("ssl.allow.dn.changes") {
             let (new, old) = (&new.subject, &old.subject);
@@ -140,6 +190,7 @@ impl ListenerTls {
     fn new(settings: SecuritySettings) -> Result<Self, SettingError> {
         const RULES: &str = "ssl.principal.mapping.rules";
         klamm_login::built_in_class(&settings, "ssl.engine.factory.class")?;
+        check_revocation_lists(&settings)?;
         let rules = PrincipalRules::parse(settings.get(RULES).unwrap_or("DEFAULT"));
         let rules = rules.map_err(|error| SettingError::new(RULES, error))?;
         Ok(Self { acceptor: TlsAcceptor::new(&settings)?, rules, settings })
@@ -156,6 +207,24 @@ impl ListenerTls {
             Some(_) => self.principal(&self.acceptor.names().subject).ok(),
         }
     }
+}
+
+fn asks_for_certificates(settings: &SecuritySettings) -> bool {
+    settings.get(CLIENT_AUTH).is_some_and(|demand| demand != "none")
+}
+
+/// Java fetches revocation lists if a system property says so. Starting without any would let revoked clients in.
+fn check_revocation_lists(settings: &SecuritySettings) -> Result<(), SettingError> {
+    const PROPERTY: &str = "com.sun.net.ssl.checkRevocation";
+    let is_asked =
+        JavaOptions::of_process().get(PROPERTY).is_some_and(|value| value.eq_ignore_ascii_case("true"));
+    if is_asked && asks_for_certificates(settings) && !Judge::new(settings)?.has_revocation_lists() {
+        let reason = format!(
+            "KAFKA_OPTS sets {PROPERTY}, and Klamm fetches no revocation lists; name a file with them"
+        );
+        return Err(SettingError::new("klamm.ssl.crl.location", reason));
+    }
+    Ok(())
 }
 
 fn outgoing(

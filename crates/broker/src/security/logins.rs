@@ -5,13 +5,14 @@ use std::sync::Arc;
 
 use klamm_config::{Layers, SecurityConfig};
 use klamm_login::kerberos::{self, Service};
-use klamm_login::{JAAS, built_in_class, login_module};
+use klamm_login::{JAAS, built_in_class, login_module, strimzi};
 use klamm_net::{SecuritySettings, SettingError};
 use klamm_security::Principal;
 use klamm_security::kerberos_principal::KerberosRules;
 use klamm_security::sasl::oauthbearer::signed::SignedPolicy;
 use klamm_security::sasl::oauthbearer::unsecured::UnsecuredPolicy;
 use klamm_security::sasl::oauthbearer::{AcceptedToken, TokenRefusal};
+use klamm_security::sasl::scram::Hash;
 use klamm_security::sasl::{Mechanism, Server};
 
 use super::listener_security::ListenerUse;
@@ -48,7 +49,7 @@ impl Logins {
         let config = SecurityConfig::for_listener(layers, &listener.name);
         let mut logins = Self { mechanisms: enabled(&config)?, ..Self::default() };
         for mechanism in logins.mechanisms.clone() {
-            let settings = listener.settings(layers, Some(mechanism.name()));
+            let settings = listener.sasl_settings(layers, mechanism)?;
             built_in_class(&settings, HANDLER)?;
             let limit_ms = settings.number("connections.max.reauth.ms", 0)?;
             logins.session_ms_max.extend((limit_ms > 0).then_some((mechanism, limit_ms)));
@@ -59,13 +60,38 @@ impl Logins {
                 Mechanism::Scram(_) => {}
             }
         }
-        if let (Some(TokenPolicy::Unsecured(_)), None) = (&logins.tokens, before) {
-            tracing::warn!(
-                "listener {} accepts unsecured bearer tokens, which anybody can make",
-                listener.name
-            );
+        if before.is_none() {
+            logins.warn_of_surprises(layers, &listener.name);
         }
         Ok(logins)
+    }
+
+    fn warn_of_surprises(&self, layers: &Layers, name: &str) {
+        if let Some(TokenPolicy::Unsecured(_)) = self.tokens {
+            tracing::warn!("listener {name} accepts unsecured bearer tokens, which anybody can make");
+        }
+        let setting = format!("listener.name.{}.plain.{JAAS}", name.to_lowercase());
+        let is_shared =
+            layers.text(&setting).is_none() && layers.text(JAAS).is_some_and(|line| !line.is_empty());
+        if self.mechanisms.contains(&Mechanism::Plain) && self.passwords.is_empty() {
+            tracing::warn!(
+                "listener {name} starts without users for PLAIN; give it user_NAME options in {setting}, or in \
+                 the section KafkaServer of a JAAS file that KAFKA_OPTS names"
+            );
+        } else if is_shared && !self.passwords.is_empty() {
+            tracing::warn!(
+                "listener {name} lets in the users of {JAAS}, which Kafka ignores; write {setting}"
+            );
+        }
+    }
+
+    /// Returns whether anybody could log in, given whether a SCRAM mechanism has credentials.
+    pub(super) fn has_users(&self, has_credentials: impl Fn(Hash) -> bool) -> bool {
+        self.mechanisms.iter().any(|mechanism| match mechanism {
+            Mechanism::Plain => !self.passwords.is_empty(),
+            Mechanism::Scram(hash) => has_credentials(*hash),
+            Mechanism::OauthBearer | Mechanism::Gssapi => true,
+        })
     }
 
     /// Returns the server for one login.
@@ -105,13 +131,11 @@ impl Logins {
     }
 
     pub(super) fn check_token(&self, token: &str, now_ms: i64) -> Result<AcceptedToken, TokenRefusal> {
-        let checked = match &self.tokens {
+        match &self.tokens {
             Some(TokenPolicy::Signed(policy, keys)) => keys.check(policy, token, now_ms),
             Some(TokenPolicy::Unsecured(policy)) => policy.check(token, now_ms),
             None => Err(TokenRefusal::InvalidToken("no token is accepted here".to_owned())),
-        };
-        // The client learns no more than `invalid_token`.
-        checked.inspect_err(|refusal| tracing::info!("a bearer token was refused: {refusal}"))
+        }
     }
 }
 
@@ -154,11 +178,18 @@ fn token_policy(
     if let Some(keys) = keys {
         return Ok(TokenPolicy::Signed(signed_policy(config, settings)?, keys));
     }
-    // A forgotten URL must not turn into a listener that accepts everybody.
+    // Neither a forgotten URL nor a removed plugin must turn into a listener that accepts everybody. Options
+    // that Kafka's own module does not read were meant for a plugin.
     let module = login_module(settings)?;
+    let is_kafkas =
+        module.options.keys().all(|name| name.starts_with("unsecured") || name.starts_with("extension_"));
     let asks_for_unsecured = match built_in_class(settings, HANDLER)? {
         Some(class) => class == "OAuthBearerUnsecuredValidatorCallbackHandler",
-        None => module.class == "OAuthBearerLoginModule" && config.sasl_oauthbearer_expected_issuer.is_none(),
+        None => {
+            module.class == "OAuthBearerLoginModule"
+                && is_kafkas
+                && config.sasl_oauthbearer_expected_issuer.is_none()
+        }
     };
     if !asks_for_unsecured {
         return Err(SettingError::new(JWKS_URL, "OAUTHBEARER needs it to check the signatures of tokens"));
@@ -168,16 +199,21 @@ fn token_policy(
 }
 
 fn signed_policy(config: &SecurityConfig, settings: &SecuritySettings) -> Result<SignedPolicy, SettingError> {
+    // These texts are set only by the translation of Strimzi's options.
+    let translated = |name: &str| settings.get(&format!("sasl.oauthbearer.{name}")).map(str::to_owned);
+    let issuer = translated("expected.issuer").or(config.sasl_oauthbearer_expected_issuer.clone());
+    let audience = translated("expected.audience").map(|audience| vec![audience]);
     let policy = SignedPolicy {
-        sub_claim: config.sasl_oauthbearer_sub_claim_name.clone(),
+        sub_claim: translated("sub.claim.name").unwrap_or(config.sasl_oauthbearer_sub_claim_name.clone()),
         scope_claim: config.sasl_oauthbearer_scope_claim_name.clone(),
         clock_skew_seconds: config.sasl_oauthbearer_clock_skew_seconds.max(0) as u32,
-        issuer: config.sasl_oauthbearer_expected_issuer.clone().filter(|issuer| !issuer.is_empty()),
-        audiences: config.sasl_oauthbearer_expected_audience.clone(),
+        issuer: issuer.filter(|issuer| !issuer.is_empty()),
+        audiences: audience.unwrap_or(config.sasl_oauthbearer_expected_audience.clone()),
+        requires_bearer_type: settings.is_true(strimzi::CHECKS_TYPE),
     };
     let require = |is_set: bool, name, waiver| match is_set || settings.is_true(waiver) {
         true => Ok(()),
-        false => Err(SettingError::new(name, format!("set it, or set {waiver}=true to accept any"))),
+        false => Err(SettingError::new(name, "set it, so that tokens made for other services are refused")),
     };
     require(
         policy.issuer.is_some(),

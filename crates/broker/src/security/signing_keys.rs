@@ -1,7 +1,8 @@
 //! The keys that an identity provider signs tokens with (JWKS).
 //!
 //! They are fetched before the node starts, then periodically, and early when a token names an unknown key. A
-//! login never waits for the provider, and a failed fetch keeps the keys from before.
+//! login never waits for the provider, and a failed fetch keeps the keys from before. A set without a usable
+//! key is no failure: the provider has withdrawn them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,9 +10,10 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use klamm_login::Endpoint;
 use klamm_net::peer::LoginError;
+use klamm_net::tls::verify_es512;
 use klamm_net::{SecuritySettings, SettingError};
 use klamm_security::sasl::oauthbearer::signed::SignedPolicy;
-use klamm_security::sasl::oauthbearer::{AcceptedToken, Jwks, TokenRefusal};
+use klamm_security::sasl::oauthbearer::{AcceptedToken, Jwks, JwksError, TokenRefusal};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -70,7 +72,15 @@ impl SigningKeys {
             }
             pause *= 2;
         };
-        self.keys.store(Arc::new(Jwks::parse(&text).map_err(|error| SettingError::new(JWKS_URL, error))?));
+        let keys = Jwks::parse(&text, verify_es512);
+        if let Err(JwksError::Empty) = keys {
+            self.keys.store(Arc::default());
+            return Err(SettingError::new(
+                JWKS_URL,
+                format!("{}, so no token is accepted", JwksError::Empty),
+            ));
+        }
+        self.keys.store(Arc::new(keys.map_err(|error| SettingError::new(JWKS_URL, error))?));
         Ok(())
     }
 
@@ -79,7 +89,12 @@ impl SigningKeys {
         loop {
             let _ = timeout(self.refresh, self.outdated.notified()).await;
             if let Err(error) = self.fetch().await {
-                tracing::warn!("{error}; keeping the keys that were fetched before");
+                let kept = if self.keys.load().is_empty() {
+                    ""
+                } else {
+                    "; keeping the keys that were fetched before"
+                };
+                tracing::warn!("{error}{kept}");
             }
             sleep(Duration::from_millis(JWKS_FETCH_INTERVAL_MS_MIN)).await;
         }

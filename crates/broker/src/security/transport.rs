@@ -1,19 +1,22 @@
 //! The security of all listeners, and its reload when settings or files change.
 //!
 //! A listener is replaced as a whole, and only by one that loads and passes
-//! [`ListenerSecurity::check_replaces`]. So a half-written file or a wrong password leaves it as it was. Open
-//! connections are not touched.
+//! [`ListenerSecurity::check_replaces`]. So a half-written file or a wrong password leaves it as it was. A
+//! refused change is tried again and again, since time alone can make a certificate valid. Open connections are
+//! not touched.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use klamm_config::{Layers, NodeConfig, SecurityProtocol};
-use klamm_net::SecuritySettings;
 use klamm_net::peer::LinkSecurity;
 use klamm_net::tls::StoreDigest;
+use klamm_net::{SecuritySettings, SettingError};
 use klamm_security::sasl::Mechanism;
+use klamm_security::sasl::scram::Hash;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -31,25 +34,34 @@ pub(crate) struct Transport {
     pub(crate) to_brokers: Arc<Dialer>,
     pub(crate) to_controllers: Arc<Dialer>,
     settings_changed: Notify,
+    /// Whether the next reload happens even if nothing has changed.
+    is_reload_asked: AtomicBool,
 }
 
 /// One listener's security over time.
 pub(crate) struct Reloadable {
     listener: ListenerUse,
     current: ArcSwap<ListenerSecurity>,
-    /// The inputs of the last attempt to load, so that a failure is logged once.
-    attempted: Mutex<Inputs>,
+    loaded: Mutex<Loaded>,
+}
+
+struct Loaded {
+    /// What the current security was made from.
+    inputs: Inputs,
+    /// Why the last attempt failed, so that each reason is logged once.
+    failure: Option<SettingError>,
 }
 
 #[derive(PartialEq)]
-struct Inputs(Vec<SecuritySettings>, StoreDigest);
+struct Inputs(Vec<Result<SecuritySettings, SettingError>>, StoreDigest);
 
 impl Transport {
     /// Reads the settings and the stores. Waits for the disk.
     pub(super) fn new(layers: &Layers, node: &NodeConfig) -> Result<Self, ListenerSecurityError> {
         let mut listeners = BTreeMap::new();
+        let has_peers = !node.roles.controller || node.voters.len() != 1;
         for listener in uses(node) {
-            listeners.insert(listener.name.clone(), Arc::new(Reloadable::new(layers, listener)?));
+            listeners.insert(listener.name.clone(), Arc::new(Reloadable::new(layers, listener, has_peers)?));
         }
         let dialer = |setting| {
             let is_dialled =
@@ -58,7 +70,13 @@ impl Transport {
             Arc::new(Dialer::new(dialled.map(|listener| listener.clone() as Arc<dyn Outgoing>)))
         };
         let (to_brokers, to_controllers) = (dialer(BROKER_MECHANISM), dialer(CONTROLLER_MECHANISM));
-        Ok(Self { listeners, to_brokers, to_controllers, settings_changed: Notify::new() })
+        Ok(Self {
+            listeners,
+            to_brokers,
+            to_controllers,
+            settings_changed: Notify::new(),
+            is_reload_asked: AtomicBool::new(false),
+        })
     }
 
     pub(super) fn listener(&self, name: &str) -> Option<Arc<ListenerSecurity>> {
@@ -85,11 +103,14 @@ impl Transport {
     ) -> Result<(), ListenerSecurityError> {
         for secured in self.secured() {
             let own = format!("listener.name.{}.", secured.listener.name.to_lowercase());
-            if names
-                .iter()
-                .any(|name| [&own, "sasl.", "principal."].iter().any(|prefix| name.starts_with(*prefix)))
-            {
-                secured.successor(after, now_ms)?;
+            if names.iter().any(|name| {
+                [&own, "sasl.", "principal.", "klamm.ssl."].iter().any(|prefix| name.starts_with(*prefix))
+            }) {
+                let checked = secured
+                    .listener
+                    .with_current_secrets(after)
+                    .and_then(|after| secured.successor(&after, now_ms));
+                checked.map_err(|error| secured.listener.error(error))?;
             }
         }
         Ok(())
@@ -98,6 +119,12 @@ impl Transport {
     /// Starts a reload now.
     pub(crate) fn settings_changed(&self) {
         self.settings_changed.notify_one();
+    }
+
+    /// Starts a reload now, whose outcome is logged even if nothing has changed.
+    pub(crate) fn reload_all(&self) {
+        self.is_reload_asked.store(true, Ordering::SeqCst);
+        self.settings_changed();
     }
 
     fn secured(&self) -> impl Iterator<Item = &Arc<Reloadable>> {
@@ -129,51 +156,74 @@ pub(crate) fn watch(security: &Arc<Security>) {
 }
 
 async fn keep_current(security: Arc<Security>) {
-    while !security.node().is_stopping() {
-        let changed = security.transport.settings_changed.notified();
-        let _ = tokio::time::timeout(Duration::from_millis(STORE_CHECK_MS), changed).await;
-        for secured in security.transport.secured() {
-            let (secured, layers, now_ms) = (
-                secured.clone(),
-                security.node().layers().clone(),
-                security.node().environment().clock.now_ms(),
+    let (node, transport, mut has_counted_users) = (security.node(), &security.transport, false);
+    while !node.is_stopping() {
+        let had_metadata = node.image().features.metadata_version_if_set().is_some();
+        let changed = transport.settings_changed.notified();
+        let is_calm = tokio::time::timeout(Duration::from_millis(STORE_CHECK_MS), changed).await.is_err();
+        let is_asked = transport.is_reload_asked.swap(false, Ordering::SeqCst);
+        for secured in transport.secured() {
+            let (secured, layers) = (secured.clone(), node.layers().clone());
+            let now_ms = node.environment().clock.now_ms();
+            let _ = node.environment().blocking(move || secured.reload(&layers, now_ms, is_asked)).await;
+        }
+        // Users may stand in the metadata, so they are counted once the node has had time to read it.
+        if had_metadata && is_calm && !std::mem::replace(&mut has_counted_users, true) {
+            warn_of_listeners_without_users(&security);
+        }
+    }
+}
+
+fn warn_of_listeners_without_users(security: &Security) {
+    let image = security.node().image();
+    let has_credentials = |hash: Hash| image.scram.iter().any(|(key, _)| key.mechanism == hash.code());
+    for secured in security.transport.secured() {
+        let logins = &secured.current.load().logins;
+        if !logins.mechanisms.is_empty() && !logins.has_users(has_credentials) {
+            tracing::warn!(
+                "nobody can log in on listener {}: none of its mechanisms has a user; SCRAM gets them from \
+                 `klamm user create` or `klamm format --add-scram`, and PLAIN from its JAAS line",
+                secured.listener.name
             );
-            let _ = security.node().environment().blocking(move || secured.reload(&layers, now_ms)).await;
         }
     }
 }
 
 impl Reloadable {
-    fn new(layers: &Layers, listener: ListenerUse) -> Result<Self, ListenerSecurityError> {
-        let attempted = Mutex::new(Inputs::read(layers, &listener));
+    fn new(layers: &Layers, listener: ListenerUse, has_peers: bool) -> Result<Self, ListenerSecurityError> {
+        let loaded = Mutex::new(Loaded { inputs: Inputs::read(layers, &listener), failure: None });
         let security =
             ListenerSecurity::new(layers, &listener, None).map_err(|error| listener.error(error))?;
-        Ok(Self { listener, current: ArcSwap::from_pointee(security), attempted })
+        security.check_between_nodes(&listener.name, has_peers).map_err(|error| listener.error(error))?;
+        Ok(Self { listener, current: ArcSwap::from_pointee(security), loaded })
     }
 
-    fn reload(&self, layers: &Layers, now_ms: i64) {
-        let (inputs, mut attempted) = (Inputs::read(layers, &self.listener), self.attempted.lock());
-        if *attempted == inputs {
-            return;
-        }
-        *attempted = inputs;
-        match self.successor(layers, now_ms) {
-            Ok(next) => {
-                self.current.store(Arc::new(next));
+    fn reload(&self, layers: &Layers, now_ms: i64, is_asked: bool) {
+        let mut loaded = self.loaded.lock();
+        let reloaded = self.listener.with_current_secrets(layers).and_then(|layers| {
+            let inputs = Inputs::read(&layers, &self.listener);
+            if is_asked || inputs != loaded.inputs {
+                self.current.store(Arc::new(self.successor(&layers, now_ms)?));
+                loaded.inputs = inputs;
                 tracing::info!(
                     "listener {} has reloaded its certificates and credentials",
                     self.listener.name
                 );
             }
-            Err(error) => tracing::warn!("{error}; keeping the certificates and credentials from before"),
+            Ok(())
+        });
+        let before = std::mem::replace(&mut loaded.failure, reloaded.err());
+        if let Some(error) = loaded.failure.clone().filter(|error| is_asked || before.as_ref() != Some(error))
+        {
+            let error = self.listener.error(error);
+            tracing::warn!("{error}; keeping the certificates and credentials from before, and trying again");
         }
     }
 
-    fn successor(&self, layers: &Layers, now_ms: i64) -> Result<ListenerSecurity, ListenerSecurityError> {
+    fn successor(&self, layers: &Layers, now_ms: i64) -> Result<ListenerSecurity, SettingError> {
         let before = self.current.load_full();
-        let next = ListenerSecurity::new(layers, &self.listener, Some(&before));
-        let checked = next.and_then(|next| next.check_replaces(&before, now_ms).map(|()| next));
-        checked.map_err(|error| self.listener.error(error))
+        let next = ListenerSecurity::new(layers, &self.listener, Some(&before))?;
+        next.check_replaces(&before, now_ms).map(|()| next)
     }
 }
 
@@ -185,11 +235,11 @@ impl Outgoing for Reloadable {
 
 impl Inputs {
     fn read(layers: &Layers, listener: &ListenerUse) -> Self {
-        let own = listener.own_settings(layers);
-        let digest = StoreDigest::read(&own);
-        let of_mechanisms =
-            Mechanism::ALL.iter().map(|mechanism| listener.settings(layers, Some(mechanism.name())));
-        Self(of_mechanisms.chain([own]).collect(), digest)
+        let common = listener.settings(layers, None);
+        let digest = StoreDigest::read(&common);
+        let mechanisms = Mechanism::ALL.iter().filter(|_| listener.protocol.has_sasl());
+        let of_mechanisms = mechanisms.map(|mechanism| listener.sasl_settings(layers, *mechanism));
+        Self(of_mechanisms.chain([Ok(common), listener.own_settings(layers)]).collect(), digest)
     }
 }
 
@@ -212,4 +262,33 @@ fn uses(node: &NodeConfig) -> Vec<ListenerUse> {
         .chain(of_controllers)
         .chain(only_dials.then(|| controllers(&first, node.controller_protocol, false)))
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn chain(name: &str) -> String {
+        let path = format!("{}/../net/tests/tls/java/chains/{name}.pem", env!("CARGO_MANIFEST_DIR"));
+        std::fs::read_to_string(path).unwrap()
+    }
+
+    #[test]
+    fn a_certificate_from_the_future_is_taken_up_once_it_is_valid() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let values =
+            [("ssl.keystore.location", file.path().to_str().unwrap()), ("ssl.allow.dn.changes", "true")];
+        let layers =
+            Layers::new(values.map(|(name, value)| (name.to_owned(), value.to_owned())).into()).unwrap();
+        let (name, protocol) = ("A".to_owned(), SecurityProtocol::Ssl);
+        let listener = ListenerUse { name, protocol, listens: true, dials: false, mechanism_setting: None };
+        std::fs::write(&file, chain("ordinary")).unwrap();
+        let listener = Reloadable::new(&layers, listener, false).unwrap();
+        std::fs::write(&file, chain("not-yet")).unwrap();
+        let served_in = |year: i64| {
+            listener.reload(&layers, (year - 1970) * 31_557_600_000, false);
+            listener.current.load().tls.as_ref().unwrap().acceptor.names().subject.clone()
+        };
+        assert_eq!([served_in(2109), served_in(2111)], ["CN=ordinary", "CN=not-yet"]);
+    }
 }

@@ -367,6 +367,12 @@ impl Server {
         self.metrics_address
     }
 
+    /// Reads the listeners' certificates and credentials again now, and logs the outcome. The node also
+    /// notices changes by itself, within seconds.
+    pub fn reload_certificates(&self) {
+        self.broker.security().transport().reload_all();
+    }
+
     /// A look into the node, for as long as it runs.
     pub fn observer(&self) -> Observer {
         Observer::new(&self.broker)

@@ -45,6 +45,9 @@ impl Provider {
         let form = std::io::read_to_string(reader.take(length.unwrap_or(0))).unwrap();
         let is_known =
             head.contains(&format!("authorization: Basic {}", STANDARD.encode("shop:shop-secret")));
+        if head[0].contains(" /moved ") {
+            return socket.write_all(b"HTTP/1.0 301 -\r\nLocation: /keys\r\n\r\n").unwrap();
+        }
         let key = self.key_id();
         let (status, body) = match form.strip_prefix("grant_type=client_credentials&scope=") {
             None => (200, json!({"keys": [{"kty": "OKP", "crv": "Ed25519", "kid": key, "x": key}]})),
@@ -112,4 +115,51 @@ fn unsecured_tokens_work_if_the_listener_asks_for_them() {
     site.client(&node, &settings).out("topic list");
     site.client(&node, &settings.replace(",b", "")).assert_fails("topic list", "insufficient_scope");
     node.wait_for("accepts unsecured bearer tokens");
+}
+
+#[test]
+fn a_listener_and_a_client_of_strimzi_work_with_keys_behind_a_redirect() {
+    let (site, (_provider, url)) = (Site::new(), Provider::serve());
+    let settings = format!(
+        "sasl.enabled.mechanisms=OAUTHBEARER
+        sasl.server.callback.handler.class=io.strimzi.kafka.oauth.server.JaasServerOauthValidatorCallbackHandler
+        principal.builder.class=io.strimzi.kafka.oauth.server.OAuthKafkaPrincipalBuilder
+        sasl.jaas.config=OAuthBearerLoginModule required unsecuredLoginStringClaim_sub=unused \
+            oauth.jwks.endpoint.uri=\"{url}/moved\" oauth.valid.issuer.uri=provider oauth.check.audience=true \
+            oauth.client.id=kafka oauth.check.access.token.type=false;"
+    );
+    let node = site.single_node("SASL_SSL", &settings);
+    let client = |settings: &str| site.client(&node, &format!("{BEARER}{settings}"));
+    let grant = format!(
+        "sasl.login.callback.handler.class=io.strimzi.kafka.oauth.client.JaasClientOauthLoginCallbackHandler
+        sasl.jaas.config=OAuthBearerLoginModule required oauth.token.endpoint.uri=\"{url}/token\" \
+            oauth.client.id=shop oauth.client.secret=shop-secret oauth.scope=kafka;"
+    );
+    client(&grant).out("topic list");
+    client(&grant.replace("=kafka", "=mail")).assert_fails("topic list", "invalid_token");
+    client(&grant.replace("/token", "/moved")).assert_fails("topic list", "/keys, which is not followed");
+    client(UNSECURED).assert_fails("topic list", "invalid_token");
+}
+
+#[test]
+fn keys_that_the_provider_has_withdrawn_stop_counting() {
+    let (site, mut provider) = (Site::new(), Provider::new());
+    let key = provider.key_id();
+    site.write(
+        "keys",
+        &json!({"keys": [{"kty": "OKP", "crv": "Ed25519", "kid": key, "x": key}]}).to_string(),
+    );
+    site.write("token", &provider.token("kafka"));
+    let node = site.single_node(
+        "SASL_SSL",
+        "sasl.enabled.mechanisms=OAUTHBEARER
+        sasl.oauthbearer.jwks.endpoint.url=file:keys
+        sasl.oauthbearer.expected.issuer=provider
+        sasl.oauthbearer.expected.audience=kafka",
+    );
+    let client = site.client(&node, &format!("{BEARER}sasl.oauthbearer.token.endpoint.url=file:token"));
+    client.out("topic list");
+    site.write("keys", r#"{"keys": []}"#);
+    node.wait_for("so no token is accepted");
+    client.assert_fails("topic list", "invalid_token");
 }

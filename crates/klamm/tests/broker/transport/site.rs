@@ -58,6 +58,10 @@ impl Site {
 
     /// Starts a cluster of one node, whose listener SECURED speaks `protocol`.
     pub(super) fn single_node(&self, protocol: &str, settings: &str) -> Node {
+        self.spawn(self.single_node_command(protocol, settings), "node.log")
+    }
+
+    pub(super) fn single_node_command(&self, protocol: &str, settings: &str) -> Command {
         let listeners = format!(
             "listeners=PLAINTEXT://127.0.0.1:0,SECURED://127.0.0.1:0,CONTROLLER://127.0.0.1:0
             listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SECURED:{protocol},CONTROLLER:PLAINTEXT"
@@ -66,7 +70,7 @@ impl Site {
         let lines = [&certificates, &listeners, settings].into_iter().flat_map(str::lines);
         let mut start = self.command("start --data data");
         start.args(lines.flat_map(|line| ["--set", line.trim()]));
-        self.spawn(start, "node.log")
+        start
     }
 
     pub(super) fn spawn(&self, mut start: Command, log: &str) -> Node {

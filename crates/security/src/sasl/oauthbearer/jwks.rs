@@ -15,6 +15,9 @@ use super::claims::BASE64;
 /// The most keys of one set that are kept.
 const KEYS_MAX: usize = 256;
 
+/// Checks an ES512 signature, which ring cannot. Takes the key as a point, the message and the signature.
+pub type Es512 = fn(&[u8], &[u8], &[u8]) -> bool;
+
 /// A set of public keys.
 #[derive(Clone, Debug, Default)]
 pub struct Jwks {
@@ -36,6 +39,7 @@ enum Material {
     },
     /// A curve's name, and the point or key on it.
     Curve(&'static str, Vec<u8>),
+    P521(Es512, Vec<u8>),
 }
 
 /// The text is no set of keys.
@@ -45,17 +49,22 @@ pub enum JwksError {
     #[error("this is not a JSON object with a list named 'keys'")]
     Malformed,
     /// No key in it can check a signature.
-    #[error("none of the keys is an RSA, P-256, P-384 or Ed25519 key for signatures")]
+    #[error("none of the keys is an RSA, P-256, P-384, P-521 or Ed25519 key for signatures")]
     Empty,
 }
 
 impl Jwks {
     /// Reads a set. Keys of other kinds and uses are passed over, as the standard demands.
-    pub fn parse(text: &str) -> Result<Self, JwksError> {
+    pub fn parse(text: &str, es512: Es512) -> Result<Self, JwksError> {
         let set: Value = serde_json::from_str(text).map_err(|_| JwksError::Malformed)?;
         let list = set.get("keys").and_then(Value::as_array).ok_or(JwksError::Malformed)?;
-        let keys: Vec<_> = list.iter().filter_map(Key::parse).take(KEYS_MAX).collect();
+        let keys: Vec<_> = list.iter().filter_map(|key| Key::parse(key, es512)).take(KEYS_MAX).collect();
         if keys.is_empty() { Err(JwksError::Empty) } else { Ok(Self { keys }) }
+    }
+
+    /// Returns whether the set has no key.
+    pub fn is_empty(&self) -> bool {
+        self.keys.is_empty()
     }
 
     /// Whether one of the keys made the signature. `None` if none has this id, so that the set may be
@@ -75,17 +84,23 @@ impl Jwks {
 }
 
 impl Key {
-    fn parse(key: &Value) -> Option<Self> {
+    fn parse(key: &Value, es512: Es512) -> Option<Self> {
         let text = |name| key.get(name).and_then(Value::as_str);
         let bytes = |name| text(name).and_then(|text| BASE64.decode(text).ok());
         if text("use").is_some_and(|purpose| purpose != "sig") {
             return None;
         }
-        let point = || Some([vec![4], bytes("x")?, bytes("y")?].concat());
+        // Some providers drop leading zeros, which every second coordinate of P-521 has.
+        let coordinate = |name, size: usize| {
+            let bytes = bytes(name)?;
+            Some([vec![0; size.checked_sub(bytes.len())?], bytes].concat())
+        };
+        let point = |size| Some([vec![4], coordinate("x", size)?, coordinate("y", size)?].concat());
         let material = match (text("kty")?, text("crv")) {
             ("RSA", _) => Material::Rsa { modulus: bytes("n")?, exponent: bytes("e")? },
-            ("EC", Some("P-256")) => Material::Curve("ES256", point()?),
-            ("EC", Some("P-384")) => Material::Curve("ES384", point()?),
+            ("EC", Some("P-256")) => Material::Curve("ES256", point(32)?),
+            ("EC", Some("P-384")) => Material::Curve("ES384", point(48)?),
+            ("EC", Some("P-521")) => Material::P521(es512, point(66)?),
             ("OKP", Some("Ed25519")) => Material::Curve("EdDSA", bytes("x")?),
             _ => return None,
         };
@@ -103,6 +118,7 @@ impl Key {
                 let key = RsaPublicKeyComponents { n: modulus, e: exponent.as_slice() };
                 key.verify(parameters, signed, signature).is_ok()
             }),
+            Material::P521(verify, key) => algorithm == "ES512" && verify(key, signed, signature),
             Material::Curve(name, key) => {
                 let check = |by: &'static dyn VerificationAlgorithm| {
                     UnparsedPublicKey::new(by, key).verify(signed, signature).is_ok()

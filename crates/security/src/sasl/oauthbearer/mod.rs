@@ -10,6 +10,6 @@ pub mod signed;
 pub mod unsecured;
 
 pub use claims::{AcceptedToken, TokenRefusal, expiry_ms};
-pub use jwks::{Jwks, JwksError};
+pub use jwks::{Es512, Jwks, JwksError};
 pub(super) use message::first_message;
 pub use message::{Client, Server};

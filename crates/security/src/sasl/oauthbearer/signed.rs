@@ -16,12 +16,21 @@ pub struct SignedPolicy {
     pub issuer: Option<String>,
     /// Audiences of which tokens must name one; none accepts all.
     pub audiences: Vec<String>,
+    /// Whether the claim `typ` or `token_type` must be `Bearer`, which tells access tokens from others.
+    pub requires_bearer_type: bool,
 }
 
 impl Default for SignedPolicy {
     fn default() -> Self {
         let (sub_claim, scope_claim) = ("sub".to_owned(), "scope".to_owned());
-        Self { sub_claim, scope_claim, clock_skew_seconds: 30, issuer: None, audiences: Vec::new() }
+        Self {
+            sub_claim,
+            scope_claim,
+            clock_skew_seconds: 30,
+            issuer: None,
+            audiences: Vec::new(),
+            requires_bearer_type: false,
+        }
     }
 }
 
@@ -57,6 +66,9 @@ impl SignedPolicy {
         if !self.audiences.is_empty() && !self.audiences.iter().any(|own| audiences.contains(own)) {
             return Err(TokenRefusal::invalid("the token is for another audience"));
         }
+        if self.requires_bearer_type && claims.text("typ")?.or(claims.text("token_type")?) != Some("Bearer") {
+            return Err(TokenRefusal::invalid("the token's type is not Bearer"));
+        }
         Ok(())
     }
 
@@ -66,12 +78,10 @@ impl SignedPolicy {
         if now - skew >= expires {
             return Err(TokenRefusal::invalid("the token has expired"));
         }
-        let issued = claims.seconds("iat")?;
-        for begins in [issued, claims.seconds("nbf")?].into_iter().flatten() {
-            if begins > now + skew {
-                return Err(TokenRefusal::invalid("the token is not valid yet"));
-            }
+        if claims.seconds("nbf")?.is_some_and(|begins| begins > now + skew) {
+            return Err(TokenRefusal::invalid("the token is not valid yet"));
         }
-        Ok((expires, issued))
+        // As in Kafka, the time of issue may lie ahead.
+        Ok((expires, claims.seconds("iat")?))
     }
 }
