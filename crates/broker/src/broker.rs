@@ -52,9 +52,15 @@ impl Broker {
         let coordinators = Arc::new(Coordinators::new(replicas.clone()));
         let shared_partitions = Arc::new(SharedPartitions::new(coordinators.clone(), tier.clone()));
         let connections = Arc::new(ConnectionCount::default());
-        let metrics =
-            Metrics::new(coordinators.clone(), shared_partitions.clone(), tier.clone(), connections.clone());
-        let (security, metrics) = (Arc::new(security), Arc::new(metrics));
+        let security = Arc::new(security);
+        let metrics = Metrics::new(
+            coordinators.clone(),
+            shared_partitions.clone(),
+            tier.clone(),
+            connections.clone(),
+            security.clone(),
+        );
+        let metrics = Arc::new(metrics);
         Self {
             node,
             controller_client,

@@ -161,6 +161,12 @@ pub(crate) const AUDIT_LINES_PER_SECOND_MAX: u64 = 200;
 /// Characters of a name in the audit log. A longer one is cut.
 pub(crate) const AUDIT_NAME_CHARS_MAX: usize = 256;
 
+/// Names in the audit log's line for one change. The line also has their number.
+pub(crate) const AUDIT_SUBJECTS_MAX: usize = 100;
+
+/// Series with an address in the metrics of failed logins, and in those of changes.
+pub(crate) const AUDIT_SERIES_MAX: usize = 256;
+
 /// How long the only voter waits at its stop until the observers know that its broker is fenced.
 pub(crate) const LAST_COMMIT_MS_MAX: u64 = 1000;
 

@@ -19,17 +19,16 @@ pub(super) async fn secure(broker: &Broker, stream: Stream, peer: &mut Peer) -> 
     let idle_ms = u64::try_from(broker.config().connections_max_idle_ms).unwrap_or(u64::MAX);
     let limit = Duration::from_millis(AUTHENTICATION_MS_MAX.min(idle_ms));
     let accepted = tokio::time::timeout(limit, Box::pin(tls.acceptor.accept(stream))).await;
-    let address = peer.address;
+    let (address, audit) = (peer.address, broker.security().audit());
     let (stream, subject) = (accepted.unwrap_or_else(|late| Err(late.into())))
         .inspect_err(|error| match TlsFailure::within(error) {
-            Some(failure) => tracing::info!("the TLS handshake with {address} failed: {failure}"),
+            Some(failure) => audit.failed_login(peer, "TLS", None, failure),
             None => tracing::debug!("the TLS handshake with {address} was not finished: {error}"),
         })
         .ok()?;
     if let Some(subject) = subject.filter(|_| !security.protocol.has_sasl()) {
         let principal = tls.principal(&subject);
-        let principal =
-            principal.inspect_err(|error| tracing::warn!("refused a connection from {address}: {error}"));
+        let principal = principal.inspect_err(|error| audit.failed_login(peer, "TLS", Some(&subject), error));
         peer.session = Session::begin(Some(&security), principal.ok()?);
     }
     Some(stream)

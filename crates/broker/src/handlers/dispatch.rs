@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use crate::broker::Broker;
 use crate::handlers::{self, forwarding, heavy};
 use crate::requests::refusals::{self, Refusal};
-use crate::requests::{RequestContext, access, request_quota};
+use crate::requests::{RequestContext, access, changes, request_quota};
 use crate::response::{HandlerResult, Outcome, RequestError};
 use crate::security::authentication::{self, Admission};
 use crate::security::peer::{ListenerRole, Peer};
@@ -323,7 +323,7 @@ pub(crate) fn refuse(
 /// Runs the handler, if the client may send the request at all.
 fn serve(context: &RequestContext<'_>, entry: &Served, body: Reader<'_>) -> HandlerResult {
     match access::check(context, &body)? {
-        Ok(()) => (entry.handler)(context, body),
+        Ok(()) => changes::audited(context, body, entry.handler),
         Err(error_code) => {
             entry.denial().ok_or(RequestError::NotAllowed(entry.api))?(context, body, error_code)
         }

@@ -24,6 +24,7 @@ mod process;
 mod quorum;
 mod requests;
 mod scrape;
+mod security;
 mod server;
 mod tier;
 mod traffic;
@@ -47,6 +48,7 @@ use crate::coordinators::Coordinators;
 use crate::node::Node;
 use crate::replicas::Replicas;
 use crate::replicas::traffic::Traffic;
+use crate::security::Security;
 use crate::share::SharedPartitions;
 use crate::tier::Tier;
 
@@ -56,6 +58,7 @@ pub(crate) struct Metrics {
     shared_partitions: Arc<SharedPartitions>,
     tier: Option<Tier>,
     connections: Arc<ConnectionCount>,
+    security: Arc<Security>,
     requests: RequestCounters,
     /// Of all topics together, by thread.
     traffic: Box<[Traffic]>,
@@ -72,6 +75,7 @@ impl Metrics {
         shared_partitions: Arc<SharedPartitions>,
         tier: Option<Tier>,
         connections: Arc<ConnectionCount>,
+        security: Arc<Security>,
     ) -> Self {
         let environment = coordinators.node().environment();
         let (threads, started_ms) = (environment.executors.workers() + 1, environment.clock.now_ms());
@@ -81,6 +85,7 @@ impl Metrics {
             shared_partitions,
             tier,
             connections,
+            security,
             requests: RequestCounters::new(threads),
             traffic,
             started_ms,

@@ -37,6 +37,7 @@ pub(super) fn write(page: &mut Page, metrics: &Metrics) {
     groups.write(page);
     coordination::write(page, metrics);
     super::tier::write(page, metrics);
+    super::security::write(page, metrics.security.audit());
     let help = "Things whose series are left out, because there are more than the page may show.";
     let mut omitted = page.family("klamm_metrics_omitted", Kind::Gauge, help);
     omitted.sample(&[("of", "topics")], topics_omitted);

@@ -1,19 +1,24 @@
-//! The audit log: the target `klamm::audit`, with refusals at level info and grants at level debug.
+//! The audit log: the target `klamm::audit`, with refusals, failed logins and administrative changes at level
+//! info and grants at level debug. Failed logins and changes are also counted, by address.
 //!
 //! Clients choose the names in these lines and how many lines there are. Names are therefore quoted
-//! and cut, and refusals are bounded for each second, so that no client forges a line or fills the disk.
+//! and cut, and all that fails is bounded for each second, so that no client forges a line or fills the disk.
+//! A change without errors is always written.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Display};
 use std::net::IpAddr;
+use std::sync::Arc;
 
-use klamm_protocol::ApiKey;
+use klamm_protocol::{ApiKey, ErrorCode};
 use klamm_security::Principal;
 use klamm_security::acl::{Decision, Operation};
 use parking_lot::Mutex;
 
 use super::authorization::Resource;
+use super::peer::Peer;
 use crate::environment::Clock;
-use crate::limits::{AUDIT_LINES_PER_SECOND_MAX, AUDIT_NAME_CHARS_MAX};
+use crate::limits::{AUDIT_LINES_PER_SECOND_MAX, AUDIT_NAME_CHARS_MAX, AUDIT_SERIES_MAX, AUDIT_SUBJECTS_MAX};
 
 const TARGET: &str = "klamm::audit";
 
@@ -27,9 +32,38 @@ pub(super) struct Entry<'e> {
     pub(super) decision: &'e Decision<'e>,
 }
 
-/// The audit log of a node.
+/// A request that changes the cluster.
+pub(crate) struct Change {
+    pub(crate) principal: Arc<Principal>,
+    pub(crate) host: IpAddr,
+    pub(crate) api: ApiKey,
+    pub(crate) subjects: Subjects,
+    /// Set where nobody logs in and nothing is checked, so that such a node stays quiet by default.
+    pub(crate) is_minor: bool,
+}
+
+/// The first of the things that a request changes, such as topics or users, and their number.
 #[derive(Default)]
-pub(super) struct AuditLog(Mutex<Second>);
+pub(crate) struct Subjects {
+    names: Vec<String>,
+    pub(crate) count: usize,
+}
+
+/// The audit log of a node.
+pub(crate) struct AuditLog {
+    clock: Arc<dyn Clock>,
+    refusals: Mutex<Second>,
+    logins: Mutex<Second>,
+    flawed_changes: Mutex<Second>,
+    /// By listener.
+    pub(crate) failed_logins: Tally,
+    /// By API.
+    pub(crate) changes: Tally,
+}
+
+/// Counts by a name of the node's own and by the client's address. Addresses past the bound count as `None`.
+#[derive(Default)]
+pub(crate) struct Tally(Mutex<BTreeMap<(String, Option<IpAddr>), u64>>);
 
 /// The last second in which something was refused.
 #[derive(Default)]
@@ -39,15 +73,91 @@ struct Second {
 }
 
 impl AuditLog {
-    pub(super) fn write(&self, entry: &Entry<'_>, clock: &dyn Clock) {
+    pub(super) fn new(clock: Arc<dyn Clock>) -> Self {
+        let (refusals, logins, flawed_changes, failed_logins, changes) = Default::default();
+        Self { clock, refusals, logins, flawed_changes, failed_logins, changes }
+    }
+
+    pub(super) fn write(&self, entry: &Entry<'_>) {
         if entry.decision.allowed {
-            return tracing::debug!(target: TARGET, "allowed {entry}");
+            tracing::debug!(target: TARGET, "allowed {entry}");
+        } else if self.has_room(&self.refusals, "refusals") {
+            tracing::info!(target: TARGET, "refused {entry}");
         }
-        let Some(skipped) = self.0.lock().count(clock.monotonic_ms() / 1000) else { return };
+    }
+
+    /// Records a login, or a TLS handshake, that failed. `user` is who the client claimed to be.
+    pub(crate) fn failed_login(
+        &self,
+        peer: &Peer,
+        mechanism: &str,
+        user: Option<&str>,
+        reason: &dyn Display,
+    ) {
+        let (host, listener) = (peer.address.ip(), &*peer.listener);
+        self.failed_logins.add(listener, host);
+        if self.has_room(&self.logins, "failed logins") {
+            let (user, reason) = (cut(user.unwrap_or_default()), cut(reason));
+            tracing::info!(
+                target: TARGET,
+                "login failed user={user:?} host={host} listener={listener} mechanism={mechanism} reason={reason:?}"
+            );
+        }
+    }
+
+    /// Records a change with the errors of its answer; `None` if it got no answer.
+    pub(crate) fn change(&self, change: &Change, errors: Option<&[ErrorCode]>) {
+        self.changes.add(&change.api.to_string(), change.host);
+        let result = match errors {
+            None => "unknown".to_owned(),
+            Some([]) => "done".to_owned(),
+            Some(errors) => {
+                let kinds: BTreeSet<_> = errors.iter().map(ToString::to_string).collect();
+                format!("errors: {} ({})", errors.len(), Vec::from_iter(kinds).join(", "))
+            }
+        };
+        if change.is_minor {
+            tracing::debug!(target: TARGET, "change {change} result={result:?}");
+        } else if matches!(errors, Some([])) || self.has_room(&self.flawed_changes, "changes with errors") {
+            tracing::info!(target: TARGET, "change {change} result={result:?}");
+        }
+    }
+
+    fn has_room(&self, second: &Mutex<Second>, what: &str) -> bool {
+        let Some(skipped) = second.lock().count(self.clock.monotonic_ms() / 1000) else { return false };
         if skipped > 0 {
-            tracing::info!(target: TARGET, "{skipped} more refusals came too fast to be logged");
+            tracing::info!(target: TARGET, "{skipped} more {what} came too fast to be logged");
         }
-        tracing::info!(target: TARGET, "refused {entry}");
+        true
+    }
+}
+
+impl Tally {
+    fn add(&self, name: &str, address: IpAddr) {
+        let (mut counts, mut key) = (self.0.lock(), (name.to_owned(), Some(address)));
+        if counts.len() >= AUDIT_SERIES_MAX && !counts.contains_key(&key) {
+            key.1 = None;
+        }
+        *counts.entry(key).or_default() += 1;
+    }
+
+    pub(crate) fn counts(&self) -> BTreeMap<(String, Option<IpAddr>), u64> {
+        self.0.lock().clone()
+    }
+}
+
+impl<T: Display> FromIterator<T> for Subjects {
+    fn from_iter<I: IntoIterator<Item = T>>(subjects: I) -> Self {
+        let mut subjects = subjects.into_iter().fuse();
+        let names: Vec<_> = subjects.by_ref().take(AUDIT_SUBJECTS_MAX).map(cut).collect();
+        Self { count: names.len() + subjects.count(), names }
+    }
+}
+
+impl Display for Change {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { principal, host, api, subjects: Subjects { names, count }, .. } = self;
+        write!(f, "principal={:?} host={host} api={api} count={count} names={names:?}", cut(principal))
     }
 }
 
@@ -98,6 +208,19 @@ mod tests {
             line.contains(r#"name="a\"\nallowedxx"#) && !line.contains('\n') && line.len() < 500,
             "{line}"
         );
+    }
+
+    #[test]
+    fn addresses_and_subjects_past_their_bounds_are_only_counted() {
+        let tally = Tally::default();
+        for number in (0..AUDIT_SERIES_MAX as u32 + 7).chain([0]) {
+            tally.add("A", number.to_be_bytes().into());
+        }
+        let counts = tally.counts();
+        let of = |address: Option<IpAddr>| counts[&("A".to_owned(), address)];
+        assert_eq!((counts.len(), of(None), of(Some([0_u8; 4].into()))), (AUDIT_SERIES_MAX + 1, 7, 2));
+        let subjects: Subjects = (0..1000).collect();
+        assert_eq!((subjects.names.len(), subjects.count), (AUDIT_SUBJECTS_MAX, 1000));
     }
 
     #[test]

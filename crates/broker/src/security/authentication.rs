@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use klamm_protocol::{ApiKey, ErrorCode};
 use klamm_security::Principal;
-use klamm_security::sasl::{Identity, Mechanism, Refusal, Server, Step};
+use klamm_security::sasl::{Identity, Mechanism, Refusal, Server, Step, claimed_user};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -57,6 +57,10 @@ struct Login {
     /// Who the client was before, where it logs in again.
     previous: Option<Client>,
     begun_at: Instant,
+    /// The user that its first message names, for the audit log.
+    claimed_user: Option<String>,
+    /// Whether the audit log has its failure. A refused token is answered by a challenge first.
+    has_failed: bool,
 }
 
 /// Whether a request may be handled as the session stands.
@@ -143,7 +147,15 @@ impl Session {
             },
             State::LoggingIn(_) => return false,
         };
-        *state = State::LoggingIn(Login { server, mechanism, is_raw, previous, begun_at: Instant::now() });
+        *state = State::LoggingIn(Login {
+            server,
+            mechanism,
+            is_raw,
+            previous,
+            begun_at: Instant::now(),
+            claimed_user: None,
+            has_failed: false,
+        });
         true
     }
 
@@ -158,8 +170,11 @@ impl Session {
         let State::LoggingIn(login) = &mut *state else { return None };
         let listener = &*security.listener(&peer.listener)?;
         let now_ms = security.node().environment().clock.now_ms();
-        let credentials = ListenerCredentials { security, listener };
+        let credentials = ListenerCredentials { security, listener, token_refusal: Default::default() };
         let mechanism = login.mechanism;
+        if login.claimed_user.is_none() {
+            login.claimed_user = claimed_user(mechanism, message);
+        }
         let step = match login.server.respond(message, &credentials, now_ms) {
             Ok(Step::Done(bytes, identity)) => {
                 login.finish(identity, listener, now_ms).map(|client| (bytes, Some(client)))
@@ -167,6 +182,11 @@ impl Session {
             Ok(Step::Challenge(bytes)) => Ok((bytes, None)),
             Err(refusal) => Err(refusal),
         };
+        let failure = credentials.token_refusal.take().or(step.as_ref().err().map(Refusal::to_string));
+        if let Some(reason) = failure.filter(|_| !login.has_failed) {
+            login.has_failed = true;
+            security.audit().failed_login(peer, mechanism.name(), login.claimed_user.as_deref(), &reason);
+        }
         Some(match step {
             Ok((bytes, None)) => Ok(LoginStep { bytes, lifetime_ms: 0 }),
             Ok((bytes, Some((client, lifetime_ms)))) => {
@@ -176,11 +196,6 @@ impl Session {
                 Ok(LoginStep { bytes, lifetime_ms })
             }
             Err(refusal) => {
-                tracing::info!(
-                    "a login from {} by {mechanism} failed: {}",
-                    peer.address,
-                    refusal.to_string().replace(char::is_control, " ")
-                );
                 *state = State::Closed;
                 Err(refusal.message(mechanism))
             }

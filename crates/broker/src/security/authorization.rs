@@ -125,7 +125,7 @@ impl Security {
         }
         if let Some(api) = audited {
             let entry = audit::Entry { principal, host, api, operation, resource, decision: &decision };
-            self.audit.write(&entry, &*self.node().environment().clock);
+            self.audit.write(&entry);
         }
         decision.allowed
     }

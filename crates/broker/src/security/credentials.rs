@@ -1,6 +1,7 @@
 //! Credentials for logins: passwords in the settings, SCRAM credentials and delegation tokens in the
 //! metadata, keys of identity providers.
 
+use std::cell::Cell;
 use std::sync::Arc;
 
 use klamm_metadata::security::ScramKey;
@@ -16,6 +17,8 @@ use super::listener_security::ListenerSecurity;
 pub(super) struct ListenerCredentials<'b> {
     pub(super) security: &'b Security,
     pub(super) listener: &'b ListenerSecurity,
+    /// Why a bearer token was refused, for the audit log. The client learns no more than `invalid_token`.
+    pub(super) token_refusal: Cell<Option<String>>,
 }
 
 impl Credentials for ListenerCredentials<'_> {
@@ -51,6 +54,7 @@ impl Credentials for ListenerCredentials<'_> {
     }
 
     fn bearer_token(&self, token: &str, now_ms: i64) -> Result<AcceptedToken, TokenRefusal> {
-        self.listener.logins.check_token(token, now_ms)
+        let checked = self.listener.logins.check_token(token, now_ms);
+        checked.inspect_err(|refusal| self.token_refusal.set(Some(refusal.to_string())))
     }
 }

@@ -1,7 +1,8 @@
 //! Authentication and authorization of clients.
 //!
 //! - [`authentication`]: the session of each connection, and logging in.
-//! - [`authorization`]: decisions, with an audit log of refusals.
+//! - [`authorization`]: decisions.
+//! - [`audit`]: the log of refusals, failed logins and changes.
 //! - [`peer`]: the other end of a connection.
 //! - [`listener_security`]: one listener's certificates and logins; [`transport`] reloads them.
 //! - [`client_quotas`]: how much clients may use.
@@ -9,7 +10,7 @@
 //! An authorizer that is configured is in force, or the node does not start: loading the settings refuses
 //! all but the one that exists.
 
-mod audit;
+pub(crate) mod audit;
 pub(crate) mod authentication;
 pub(crate) mod authorization;
 pub(crate) mod client_quotas;
@@ -85,13 +86,13 @@ impl Security {
     pub(crate) fn new(node: Arc<Node>, setup: SecuritySetup, stored_credentials: StoredCredentials) -> Self {
         let SecuritySetup { config, authorizer, transport } = setup;
         Self {
+            audit: AuditLog::new(node.environment().clock.clone()),
             node,
             authorizer: authorizer.map(ArcSwap::from_pointee),
             transport,
             quotas: ClientQuotas::new(&config),
             followed: ArcSwap::default(),
             stored_credentials,
-            audit: AuditLog::default(),
             config,
         }
     }
@@ -102,6 +103,10 @@ impl Security {
 
     pub(crate) fn config(&self) -> &SecurityConfig {
         &self.config
+    }
+
+    pub(crate) fn audit(&self) -> &AuditLog {
+        &self.audit
     }
 
     pub(crate) fn transport(&self) -> &Transport {

@@ -127,3 +127,17 @@ impl Server {
         }
     }
 }
+
+/// Returns the user that the first message of a login names, whether or not it exists.
+pub fn claimed_user(mechanism: Mechanism, first: &[u8]) -> Option<String> {
+    let text = std::str::from_utf8(first).ok()?;
+    match mechanism {
+        // With fewer parts the second could be the password.
+        Mechanism::Plain => match text.splitn(4, '\0').collect::<Vec<_>>()[..] {
+            [_, user, _] => Some(user.to_owned()),
+            _ => None,
+        },
+        Mechanism::Scram(_) => scram::unescape_name(text.split(',').nth(2)?.strip_prefix("n=")?),
+        Mechanism::OauthBearer | Mechanism::Gssapi => None,
+    }
+}

@@ -80,6 +80,14 @@ fn settings_that_would_let_the_wrong_clients_in_stop_the_start() {
             "expected.issuer: set it",
         ),
         (
+            "sasl.enabled.mechanisms=OAUTHBEARER\nsasl.jaas.config=OAuthBearerLoginModule required keysOfPlugin=a;",
+            "OAUTHBEARER needs it",
+        ),
+        (
+            "sasl.enabled.mechanisms=OAUTHBEARER\nsasl.jaas.config=OAuthBearerLoginModule required oauth.check.issuer=no;",
+            "OAUTHBEARER needs it",
+        ),
+        (
             "sasl.enabled.mechanisms=PLAIN\nsasl.server.callback.handler.class=my.Ldap",
             "the Java plugin my.Ldap",
         ),
@@ -92,4 +100,70 @@ fn settings_that_would_let_the_wrong_clients_in_stop_the_start() {
     for (settings, reason) in cases {
         site.single_node("SASL_SSL", settings).assert_does_not_start(reason);
     }
+}
+
+#[test]
+fn a_jaas_file_gives_users_to_a_node_and_a_password_to_a_client() {
+    let site = Site::new();
+    let file = |user: &str| {
+        format!(
+            r#"KafkaServer {{ PlainLoginModule required user_nobody="x"; }};
+            secured.KafkaServer {{ PlainLoginModule required user_{user}="\101"; }};
+            KafkaClient {{ PlainLoginModule required username="alice" password="A"; }};"#
+        )
+    };
+    let options = "-Xmx1g -Djava.security.auth.login.config=jaas.conf";
+    site.write("jaas.conf", &file("alice"));
+    let mut start = site.single_node_command("SASL_PLAINTEXT", "sasl.enabled.mechanisms=PLAIN");
+    start.env("KAFKA_OPTS", options);
+    let node = site.spawn(start, "node.log");
+    site.write("client", "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN");
+    let mut list = site.command(&format!("topic list -b {} --command-config client", node.address()));
+    assert!(list.env("KAFKA_OPTS", options).output().unwrap().status.success());
+
+    site.write("next.conf", &file("bob"));
+    std::fs::rename(site.path("next.conf"), site.path("jaas.conf")).unwrap();
+    node.wait_for("listener SECURED has reloaded");
+    assert!(!list.output().unwrap().status.success());
+}
+
+#[test]
+fn a_listener_without_users_is_reported() {
+    let site = Site::new();
+    let node = site.single_node("SASL_SSL", "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256");
+    node.wait_for("listener SECURED starts without users for PLAIN");
+    node.wait_for("nobody can log in on listener SECURED");
+}
+
+#[test]
+fn failed_logins_and_changes_are_audited_and_counted() {
+    let site = Site::new();
+    let metrics = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let node = site.single_node("SASL_SSL", &format!("{PLAIN_USERS}\nklamm.metrics.listener={metrics}"));
+    site.client(&node, &ALICE.replace("alice-", "wrong-")).assert_fails("topic list", "Invalid username");
+    node.wait_for(r#"login failed user="alice" host=127.0.0.1 listener=SECURED mechanism=PLAIN reason="#);
+    let alice = site.client(&node, ALICE);
+    alice.out("topic create orders");
+    alice.assert_fails("topic create orders", "exists");
+    alice.out("user create bob --password bob-secret");
+    alice.out("config set --broker 1 listener.name.secured.ssl.key.password=key-secret");
+    let created =
+        r#"change principal="User:alice" host=127.0.0.1 api=CreateTopics count=1 names=["orders"] result="#;
+    node.wait_for(&format!("{created}\"done\""));
+    node.wait_for(&format!("{created}\"errors: 1 (TOPIC_ALREADY_EXISTS)\""));
+    node.wait_for(r#"names=["set bob"] result="done""#);
+    node.wait_for(r#"names=["Broker 1: listener.name.secured.ssl.key.password"]"#);
+    assert!(!node.log().contains("-secret"));
+
+    let mut socket = std::net::TcpStream::connect(metrics).unwrap();
+    std::io::Write::write_all(&mut socket, b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
+    let page = std::io::read_to_string(socket).unwrap();
+    let series = [
+        r#"klamm_failed_logins_total{listener="SECURED",address="127.0.0.1"} "#,
+        r#"klamm_administrative_requests_total{request="CreateTopics",address="127.0.0.1"} 2"#,
+    ];
+    assert!(
+        series.iter().all(|series| page.contains(series)) && !page.contains("authentication_total 0"),
+        "{page}"
+    );
 }

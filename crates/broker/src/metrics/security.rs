@@ -1,0 +1,26 @@
+//! Failed logins and administrative changes.
+
+use super::exposition::{Kind, Page};
+use crate::security::audit::AuditLog;
+
+pub(super) fn write(page: &mut Page, audit: &AuditLog) {
+    let (logins, changes) = (audit.failed_logins.counts(), audit.changes.counts());
+    let name = "kafka_server_socket_server_metrics_failed_authentication_total";
+    page.counter(name, "Logins and TLS handshakes that failed.", logins.values().sum::<u64>());
+    let families = [
+        (
+            "klamm_failed_logins_total",
+            "Logins and TLS handshakes that failed, by origin.",
+            "listener",
+            logins,
+        ),
+        ("klamm_administrative_requests_total", "Requests to change the cluster.", "request", changes),
+    ];
+    for (name, help, label, counts) in families {
+        let mut family = page.family(name, Kind::Counter, help);
+        for ((value, address), count) in counts {
+            let address = address.map_or_else(|| "other".to_owned(), |address| address.to_string());
+            family.sample(&[(label, &value), ("address", &address)], count);
+        }
+    }
+}
