@@ -15,11 +15,12 @@ use crate::store::statuses::State;
 use crate::worker_settings::WorkerSettings;
 use crate::{Background, Error, NewConnector, Plugins, runner, validation};
 
-/// Runs a distributed worker with these plug-ins until SIGINT or SIGTERM.
+/// Runs a distributed worker with these plug-ins until SIGINT or SIGTERM. SIGHUP does not end it.
 ///
 /// `settings` are those of a Kafka Connect worker. With none, it serves 127.0.0.1:8083 and uses a broker on
 /// 127.0.0.1:9092.
 pub async fn run(settings: Settings, plugins: Plugins) -> Result<(), Error> {
+    let _hangups = signal(SignalKind::hangup())?;
     let worker = Worker::distributed(settings, plugins).await?;
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
     tokio::select! {

@@ -24,6 +24,7 @@ mod failure;
 mod format;
 mod group;
 mod kafka_flags;
+mod keytab;
 mod log;
 mod logging;
 mod mirror;

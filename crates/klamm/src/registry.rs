@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 use crate::arguments::key_value;
 use crate::failure::{Context, Failure, note};
-use crate::signals::asked_to_stop;
+use crate::signals::server_asked_to_stop;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -55,7 +55,7 @@ pub(crate) struct Registry {
 
 impl Registry {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
-        serve(Server::start(self.config()?).await.map_err(failure)?, asked_to_stop()).await
+        serve(Server::start(self.config()?).await.map_err(failure)?, server_asked_to_stop()).await
     }
 
     /// Flags count over the file, and the file over the environment.

@@ -1,8 +1,8 @@
-//! Being asked to stop.
+//! Being asked to stop, or to reload.
 
 use std::io::{self, Read};
 
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::oneshot;
 
 /// Waits for Ctrl-C (SIGINT) or SIGTERM. From the first call on neither ends the process by itself any more.
@@ -16,7 +16,20 @@ pub(crate) async fn asked_to_stop() -> io::Result<()> {
     Ok(())
 }
 
-/// The same, or that this has happened. A signal that cannot be waited for counts as one.
+/// Returns the SIGHUPs to come. From the first call on none ends the process any more.
+///
+/// Operators send it to reload certificates, and systemd does not restart a service that died of it.
+pub(crate) fn hangups() -> io::Result<Signal> {
+    signal(SignalKind::hangup())
+}
+
+/// Waits as [`asked_to_stop`] does, for a server, which SIGHUP does not end.
+pub(crate) async fn server_asked_to_stop() -> io::Result<()> {
+    let _hangups = hangups()?;
+    asked_to_stop().await
+}
+
+/// Waits for a request to stop, or for `happened`. A signal that cannot be waited for counts as one.
 pub(crate) async fn asked_to_stop_or(happened: Option<oneshot::Receiver<()>>) {
     let Some(happened) = happened else {
         let _ = asked_to_stop().await;

@@ -11,10 +11,10 @@ use klamm_broker::environment::{Environment, Place};
 use klamm_config::load::{LoadError, Loaded, Options, load};
 
 use crate::console::OfNode;
-use crate::failure::Failure;
+use crate::failure::{Context, Failure};
 use crate::opentelemetry::Export;
 use crate::registry::InBroker;
-use crate::{environment, signals};
+use crate::{environment, keytab, signals};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -28,7 +28,8 @@ Examples:
 --set counts over --data, and both over the file. The first start of a node
 that is a cluster of its own formats its data folder; the nodes of a larger
 cluster are formatted with klamm format. Ctrl-C or SIGTERM stops a node that is
-alone within a second. All settings: klamm settings";
+alone within a second. SIGHUP reloads certificates.
+All settings: klamm settings";
 
 /// Run a node: broker, controller, or both
 #[derive(Args, Debug)]
@@ -83,6 +84,7 @@ impl Start {
             listen: self.listen.clone(),
         };
         let loaded = load(&options).map_err(all_problems)?;
+        keytab::adopt(&loaded, self.config.as_deref())?;
         for warning in &loaded.warnings {
             tracing::warn!("{warning}");
         }
@@ -102,6 +104,7 @@ async fn serve(
     began: Instant,
     stop: impl Future<Output = ()>,
 ) -> Result<(), Failure> {
+    let mut hangups = signals::hangups().context(|| "cannot handle SIGHUP".to_owned())?;
     let registry = InBroker::configured(&loaded)?;
     let remote = klamm_config::RemoteConfig::new(&loaded.layers);
     let store = (remote.is_enabled && remote.store.is_some() && loaded.node.roles.broker)
@@ -120,9 +123,12 @@ async fn serve(
     tell_ready(&server, began);
     let registry = registry.map(|registry| registry.start(server.addresses()));
     let console = console.and_then(|console| console.start(server.addresses()));
-    let failed = tokio::select! {
-        reason = server.failed() => Some(reason),
-        _ = &mut stop => None,
+    let failed = loop {
+        tokio::select! {
+            reason = server.failed() => break Some(reason),
+            _ = &mut stop => break None,
+            Some(()) = hangups.recv() => server.reload_certificates(),
+        }
     };
     drop(console);
     if let Some(registry) = registry {

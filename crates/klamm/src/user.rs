@@ -175,7 +175,7 @@ async fn mechanisms_of(
     Ok(infos.map(|info| info.mechanism).filter(|it| only.is_none_or(|only| only == *it)).collect())
 }
 
-fn read_password(path: &Path) -> Result<String, Failure> {
+pub(crate) fn read_password(path: &Path) -> Result<String, Failure> {
     let text = if path == Path::new("-") {
         io::read_to_string(TextReader::new(io::stdin()))
     } else {

@@ -1,21 +1,24 @@
 //! `klamm cert`: certificates.
 
 mod authority;
+mod check;
 mod dev;
 
 use clap::Subcommand;
 
 use crate::failure::Failure;
 
-/// Make certificates for trying out TLS
+/// Check certificates, and make some for trying out TLS
 #[derive(Debug, Subcommand)]
 pub(crate) enum CertCommand {
+    Check(check::Check),
     Dev(dev::Dev),
 }
 
 impl CertCommand {
     pub(crate) fn run(&self) -> Result<(), Failure> {
         match self {
+            Self::Check(command) => command.run(),
             Self::Dev(command) => command.run(),
         }
     }

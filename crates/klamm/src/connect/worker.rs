@@ -85,7 +85,7 @@ impl WorkerOptions {
     pub(super) async fn serve(&self, standalone: Option<Standalone>) -> Result<(), Failure> {
         let (began, shows_progress) = (Instant::now(), standalone.is_some());
         environment::raise_open_files_limit();
-        let mut stop = pin!(signals::asked_to_stop());
+        let mut stop = pin!(signals::server_asked_to_stop());
         let worker = tokio::select! {
             started = noting_delay(self.start(standalone)) => started?,
             _ = &mut stop => return Ok(()),

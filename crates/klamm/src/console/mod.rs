@@ -13,7 +13,7 @@ pub(crate) use self::of_node::{LISTENER, OfNode, Running};
 use crate::connection::Connection;
 use crate::failure::{Context, Failure, note};
 use crate::registry::RegistryAddress;
-use crate::signals::asked_to_stop;
+use crate::signals::server_asked_to_stop;
 
 pub(crate) const DEFAULT_ADDRESS: &str = "127.0.0.1:8080";
 
@@ -81,7 +81,7 @@ impl Console {
         let server = Server::bind(config).map_err(|error| Failure::new(error.to_string()))?;
         tokio::select! {
             biased;
-            _ = asked_to_stop() => Ok(()),
+            _ = server_asked_to_stop() => Ok(()),
             failure = serve(server) => failure,
         }
     }

@@ -49,7 +49,7 @@ pub(super) async fn serve(file: &FileOptions, listen: Option<&str>) -> Result<()
     }
     tokio::select! {
         biased;
-        _ = signals::asked_to_stop() => Ok(()),
+        _ = signals::server_asked_to_stop() => Ok(()),
         _ = local.run_until(tasks.join_next()) => Err(Failure::new("a task of the mirror panicked; start it again to resume")),
     }
 }

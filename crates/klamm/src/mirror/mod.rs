@@ -112,7 +112,7 @@ impl Mirror {
         let node = Node::start(&file, &self.file.clusters, self.listen.as_deref()).await?;
         tokio::select! {
             biased;
-            _ = signals::asked_to_stop() => {}
+            _ = signals::server_asked_to_stop() => {}
             () = announce(&node, &flows) => {}
         }
         node.stop().await;
