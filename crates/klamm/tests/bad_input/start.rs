@@ -58,7 +58,10 @@ fn a_settings_file_is_refused_with_file_and_line() {
     let (settings, data) = (temporary.path().join("server.properties"), temporary.path().join("data"));
     let path = settings.to_str().unwrap();
     let table: [(&str, &[&str]); 7] = [
-        ("process.role=broker\n", &[":1: ", "there is no setting process.role", "did you mean process.roles?"]),
+        (
+            "process.role=broker\n",
+            &[":1: ", "there is no setting process.role", "did you mean process.roles?"],
+        ),
         ("\n# comment\nnum.partitions=many\n", &[":3: ", "num.partitions", "many"]),
         ("num.partitions=-1\n", &[":1: ", "num.partitions", "at least 1"]),
         ("log.retention.hours=1\n\nlog.cleanup.policy=burn\n", &[":3: ", "log.cleanup.policy", "burn"]),

@@ -33,7 +33,7 @@ async fn producer(broker: &Broker, timeout_ms: &str) -> Producer {
 
 async fn begin_with(producer: &Producer, value: &str) {
     producer.begin_transaction().unwrap();
-    drop(producer.send(ProducerRecord::new("output").value(value)).await.unwrap().await.unwrap());
+    producer.send(ProducerRecord::new("output").value(value)).await.unwrap().await.unwrap();
 }
 
 /// Returns the first committed record of a topic.
@@ -90,7 +90,7 @@ fn an_operator_aborts_a_transaction_on_all_of_its_partitions() {
         in_time(async {
             let producer = producer(&broker, "600000").await;
             begin_with(&producer, "open").await;
-            drop(producer.send(ProducerRecord::new("input").value("open")).await.unwrap().await.unwrap());
+            producer.send(ProducerRecord::new("input").value("open")).await.unwrap().await.unwrap();
             assert!(broker.out(&["transaction", "list", "--state", "Ongoing"]).contains("\nid "));
             let hanging = broker.out(&["transaction", "find-hanging", "--longer-than-ms", "0"]);
             assert_eq!(hanging, "no transaction was left behind\n");
