@@ -85,8 +85,7 @@ fn erase<T: 'static>(part: Option<&T>) -> Option<&dyn Any> {
     part.map(|part| part as &dyn Any)
 }
 
-/// The builder connects only operators whose types fit; the processor API's `Topology` cannot check
-/// that, so this is where a wrong connection shows.
+/// `Topology` compares the types of the operators that it connects, so a wrong type here is a fault of Klamm.
 fn restore<T: 'static>(part: &dyn Any) -> &T {
     part.downcast_ref().unwrap_or_else(|| {
         panic!(
