@@ -43,6 +43,9 @@ pub const PRODUCER_BATCHES_KEPT: usize = 5;
 /// Bytes of compacted batches that wait in memory before they are written in one go.
 pub const COMPACTION_WRITE_BYTES: usize = 1 << 20;
 
+/// Bytes that a truncation of committed records copies at a time.
+pub(crate) const SHORTENING_COPY_BYTES: u64 = 1 << 20;
+
 /// Room that a disk must have for what a start writes: votes, checkpoints, the first records of the metadata
 /// log. Below it indexes are not written by a recovery, and those that are there may be removed.
 pub const ROOM_BYTES_MIN: u64 = 1 << 20;

@@ -22,6 +22,9 @@ pub struct StorageError {
 /// The operation of errors that leave unknown what is on the device.
 pub(crate) const SYNC: &str = "sync";
 
+/// The operation of errors that a truncation meets before it changes the log.
+pub(crate) const COPY_FOR_TRUNCATION: &str = "copy what a truncation keeps of";
+
 impl StorageError {
     pub(crate) fn new(operation: &'static str, path: &Path, source: io::Error) -> Self {
         Self { operation, path: path.to_owned(), source: Arc::new(source) }
@@ -45,6 +48,12 @@ impl StorageError {
     pub fn is_shortage(&self) -> bool {
         let is_memory = Errno::from_io_error(&self.source) == Some(Errno::NOMEM);
         is_shortage(&self.source) && !(is_memory && self.operation == SYNC)
+    }
+
+    /// Whether a truncation lacked the room or a descriptor for its copy of a segment. It has changed
+    /// nothing then, and can be tried again.
+    pub fn postpones_truncation(&self) -> bool {
+        self.operation == COPY_FOR_TRUNCATION && (self.is_full() || self.is_shortage())
     }
 
     /// Whether the file's content, not the disk, is at fault.

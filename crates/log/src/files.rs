@@ -146,6 +146,14 @@ impl Home {
         Ok(())
     }
 
+    /// Gives the file `from` the name `to`, in place of the file that has it.
+    pub(crate) fn replace_file(&self, from: &str, to: &str) -> Result<(), StorageError> {
+        let (from, to) = (self.join(from), self.join(to));
+        let renamed = self.on("rename", &from, |disk| disk.rename(&from, &to));
+        self.name_changed();
+        renamed
+    }
+
     pub(crate) fn remove_file(&self, name: &str) -> Result<(), StorageError> {
         let path = self.join(name);
         match self.on("remove", &path, |disk| disk.remove(&path)) {

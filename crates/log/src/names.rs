@@ -115,6 +115,9 @@ impl FileKind {
 
 /// Behind a file that waits for its removal.
 pub(crate) const DELETED_SUFFIX: &str = ".deleted";
+/// Behind the copy that replaces a truncated log file. It ends like a deleted file, so that Kafka also removes
+/// one that a crash left.
+pub(crate) const SHORTENED_SUFFIX: &str = ".shortened.deleted";
 /// Behind a file that compaction is writing.
 pub(crate) const CLEANED_SUFFIX: &str = ".cleaned";
 /// Behind a file that compaction has finished and that replaces those it was made from.
@@ -134,7 +137,8 @@ pub fn parse_file_name(name: &str) -> Option<(i64, FileKind, &str)> {
     let offset = digits.parse().ok()?;
     let (end, kind) =
         FileKind::ALL.into_iter().find_map(|kind| Some((rest.strip_prefix(kind.extension())?, kind)))?;
-    matches!(end, "" | DELETED_SUFFIX | CLEANED_SUFFIX | SWAP_SUFFIX).then_some((offset, kind, end))
+    matches!(end, "" | DELETED_SUFFIX | SHORTENED_SUFFIX | CLEANED_SUFFIX | SWAP_SUFFIX)
+        .then_some((offset, kind, end))
 }
 
 #[cfg(test)]

@@ -95,6 +95,16 @@ pub enum AppendError {
         /// What it must not be below.
         log_end_offset: i64,
     },
+    /// A follower got batches of two histories.
+    #[error("the batch at offset {offset} has leader epoch {epoch}, behind records of epoch {last_epoch}")]
+    EpochGoesDown {
+        /// The batch's first offset.
+        offset: i64,
+        /// The batch's leader epoch.
+        epoch: i32,
+        /// The leader epoch of the records before it.
+        last_epoch: i32,
+    },
     /// A follower got bytes that are no intact batch.
     #[error("corrupt batch: {0}")]
     Corrupt(#[from] klamm_records::BatchError),
@@ -146,6 +156,8 @@ impl Log {
     ) -> Result<Appended, AppendError> {
         let mut state = self.lock_for_append(leader_epoch)?;
         let copied = Batches::copied(bytes, self.log_end_offset(), leader_epoch)?;
+        // Not the latest epoch: a former leader may have begun one and written nothing in it.
+        copied.check_epochs_ascend(self.epoch_for_offset(self.log_end_offset() - 1).unwrap_or(-1))?;
         self.append_copied(&mut state, copied, now_ms)
     }
 

@@ -81,6 +81,8 @@ pub struct Log {
     compacted_to: AtomicI64,
     /// How often the log was cut, or a round of compaction ended for another reason.
     cuts: AtomicU64,
+    /// Rises before and after committed records are truncated, so it is odd meanwhile.
+    withdrawals: AtomicU64,
     /// The first offset that a loss of power took from the middle of the log.
     gap: AtomicI64,
     is_uncleanable: AtomicBool,

@@ -182,6 +182,7 @@ impl Log {
             flush: FlushState::new(recovery_point),
             compacted_to: AtomicI64::new(log_start_offset),
             cuts: AtomicU64::new(0),
+            withdrawals: AtomicU64::new(0),
             gap: AtomicI64::new(report.gap.unwrap_or(NO_GAP)),
             is_uncleanable: AtomicBool::new(false),
             kept_by_future: AtomicI64::new(-1),
@@ -225,7 +226,7 @@ impl Listing {
         let mut indexes = BTreeSet::new();
         for name in &names {
             let Some((offset, kind, suffix)) = parse_file_name(name) else { continue };
-            if suffix == DELETED_SUFFIX {
+            if suffix.ends_with(DELETED_SUFFIX) {
                 home.remove_file(name)?;
                 continue;
             }

@@ -1,5 +1,6 @@
 //! Reading: from an offset to a range of a file, without copying and without a lock.
 
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -24,6 +25,14 @@ pub struct Slice {
     /// Whether there are more batches below the bound than this slice has: they did not fit, or are in the
     /// next segment.
     pub has_more: bool,
+    /// The log's count of withdrawals at the time of the read.
+    withdrawals: u64,
+}
+
+impl Slice {
+    fn empty(end_offset: i64, next: Option<ReadHint>, has_more: bool) -> Self {
+        Self { data: None, end_offset, next, has_more, withdrawals: 0 }
+    }
 }
 
 /// A range of a log file: whole batches, of which the first may begin before the offset that was asked for.
@@ -82,13 +91,23 @@ impl Log {
         min_one_batch: bool,
         hint: Option<ReadHint>,
     ) -> Result<Slice, ReadError> {
-        match self.read_unguarded(offset, end_offset, bytes_max, min_one_batch, hint) {
+        let read = |hint| -> Result<Slice, ReadError> {
+            let withdrawals = self.withdrawals.load(Ordering::SeqCst);
+            let slice = self.read_unguarded(offset, end_offset, bytes_max, min_one_batch, hint)?;
+            Ok(Slice { withdrawals, ..slice })
+        };
+        match read(hint) {
             // The files may be about to be cut, and contradict what was known of them; nothing cuts them
             // while the log is locked.
-            Err(ReadError::Storage(error)) if error.may_be_of_a_cut() => self
-                .while_unchanged(|| self.read_unguarded(offset, end_offset, bytes_max, min_one_batch, None)),
+            Err(ReadError::Storage(error)) if error.may_be_of_a_cut() => self.while_unchanged(|| read(None)),
+            // The slice may have a range of the old file in the new one.
+            Ok(slice) if self.is_overtaken(&slice) => self.while_unchanged(|| read(None)),
             result => result,
         }
+    }
+
+    fn is_overtaken(&self, slice: &Slice) -> bool {
+        slice.withdrawals % 2 == 1 || self.withdrawals.load(Ordering::SeqCst) != slice.withdrawals
     }
 
     /// A [`read`](Self::read) that fails where files are being cut: for whoever sees to it that they are not.
@@ -156,21 +175,24 @@ impl Log {
                 None => continue,
             }
         }
-        Ok(Slice {
-            data: None,
-            end_offset: offset,
-            next: hint.filter(|hint| hint.offset == offset),
-            has_more: false,
-        })
+        Ok(Slice::empty(offset, hint.filter(|hint| hint.offset == offset), false))
     }
 
     /// The aborted transactions that a reader of `slice`, which was read from `offset` on, must know.
+    ///
+    /// # Errors
+    /// Also if committed records were truncated since the read: the list would be another history's.
     pub fn aborted_transactions_in(
         &self,
         offset: i64,
         slice: &Slice,
     ) -> Result<Vec<AbortedTransaction>, StorageError> {
-        self.aborted_transactions(offset, slice.end_offset)
+        let aborted = self.aborted_transactions(offset, slice.end_offset);
+        if self.is_overtaken(slice) {
+            let cause = io::Error::new(io::ErrorKind::Interrupted, "the log was truncated meanwhile");
+            return Err(StorageError::new("list the aborted transactions of", &self.dir(), cause));
+        }
+        aborted
     }
 
     fn out_of_range(&self, offset: i64) -> ReadError {
@@ -250,16 +272,17 @@ fn read_segment(
     };
     let Some((end, slice_end_offset)) = end else {
         let next = ReadHint { segment: segment.id(), offset, position };
-        return Ok(Some(Slice { data: None, end_offset: offset, next: Some(next), has_more: true }));
+        return Ok(Some(Slice::empty(offset, Some(next), true)));
     };
     let length = end.saturating_sub(position) as usize;
     if length == 0 {
-        return Ok(Some(Slice { data: None, end_offset: slice_end_offset, next: None, has_more: false }));
+        return Ok(Some(Slice::empty(slice_end_offset, None, false)));
     }
     Ok(Some(Slice {
         data: Some(FileSlice { file: segment.handle()?, position, length }),
         end_offset: slice_end_offset,
         next: Some(ReadHint { segment: segment.id(), offset: slice_end_offset, position: end }),
         has_more: slice_end_offset < end_offset,
+        withdrawals: 0,
     }))
 }

@@ -251,6 +251,7 @@ impl Log {
         self.cuts.fetch_add(1, Ordering::AcqRel);
         self.gap.store(NO_GAP, Ordering::Release);
         state.is_changed = true;
+        let _withdrawal = self.begin_withdrawal();
         self.replace_with(&mut state, start, now_ms).map_err(|e| self.failed(e))
     }
 

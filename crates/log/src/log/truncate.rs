@@ -1,20 +1,45 @@
 //! Cutting the log: a follower that diverged from its leader, or one that starts over.
+//!
+//! An answer to a consumer never changes on its way. Consumers read below the high watermark, so a truncation
+//! below it leaves the old file to them and goes on in a copy. Above it the file is cut in place: that happens
+//! at most changes of a leader, and followers verify checksum, offset and epoch of every batch.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use parking_lot::MutexGuard;
 
 use super::recover::ProducerLoader;
 use super::{Log, NO_GAP, State, floor};
-use crate::error::StorageError;
+use crate::error::{COPY_FOR_TRUNCATION, StorageError};
 use crate::producers::ProducerStates;
-use crate::segment::{Appender, Segment};
+use crate::segment::{Appender, Segment, ShortenedCopy};
+
+/// Committed records are being removed while this lives.
+pub(super) struct Withdrawal<'a>(&'a AtomicU64);
+
+impl Drop for Withdrawal<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_add(1, Ordering::SeqCst);
+    }
+}
 
 impl Log {
     /// Removes all records from `offset` on; the next record gets that offset. Whether anything was removed.
     /// Everything that follows from the records goes back with them: indexes, leader epochs, producer state.
+    ///
+    /// # Errors
+    /// The log is as it was if [`StorageError::postpones_truncation`]; otherwise it must not be used any more.
     pub fn truncate_to(&self, offset: i64, now_ms: i64) -> Result<bool, StorageError> {
         let exclusion = self.flush.exclude();
         let mut state = self.lock();
+        let is_committed = offset < self.high_watermark();
+        // The copy may take seconds. The exclusion keeps compaction and other truncations out meanwhile.
+        let copy = match is_committed.then(|| MutexGuard::unlocked(&mut state, || self.copy_below(offset))) {
+            // The segment was deleted meanwhile, or the folder renamed.
+            Some(Err(error)) if error.is_not_found() => self.copy_below(offset)?,
+            copied => copied.transpose()?.flatten(),
+        };
         // The producer state at a remote offset is not known here, so the replica starts over.
         let offset = if self.is_remote(offset) { self.log_start_offset() } else { offset };
         self.compacted_to.fetch_min(offset, Ordering::AcqRel);
@@ -30,11 +55,28 @@ impl Log {
         exclusion.set_recovery_point(self.recovery_point().min(offset));
         state.is_changed = true;
         let first = self.segments.load()[0].base_offset();
+        let _withdrawal = is_committed.then(|| self.begin_withdrawal());
         let result = match offset < first {
             true => self.start_at(&mut state, offset, offset, now_ms),
-            false => self.cut(&mut state, offset, now_ms),
+            false => self.cut(&mut state, offset, copy, now_ms),
         };
         result.map(|()| true).map_err(|e| self.failed(e))
+    }
+
+    fn copy_below(&self, offset: i64) -> Result<Option<ShortenedCopy>, StorageError> {
+        let segments = self.segments.load_full();
+        if offset < segments[0].base_offset() {
+            return Ok(None);
+        }
+        let segment = &segments[floor(&segments, offset)];
+        let copied = segment.copy_below(&self.home, offset);
+        copied.map_err(|e| StorageError { operation: COPY_FOR_TRUNCATION, path: segment.file().path(), ..e })
+    }
+
+    /// Makes reads that overlap with the life of the result start again. The log must be locked.
+    pub(super) fn begin_withdrawal(&self) -> Withdrawal<'_> {
+        self.withdrawals.fetch_add(1, Ordering::SeqCst);
+        Withdrawal(&self.withdrawals)
     }
 
     /// Removes everything; the log is empty at `offset` and begins at `log_start_offset`, which is not above
@@ -52,10 +94,17 @@ impl Log {
         self.gap.store(NO_GAP, Ordering::Release);
         self.compacted_to.store(log_start_offset.min(offset), Ordering::Release);
         state.is_changed = true;
+        let _withdrawal = self.begin_withdrawal();
         self.start_at(&mut state, offset, log_start_offset.min(offset), now_ms).map_err(|e| self.failed(e))
     }
 
-    fn cut(&self, state: &mut State, offset: i64, now_ms: i64) -> Result<(), StorageError> {
+    fn cut(
+        &self,
+        state: &mut State,
+        offset: i64,
+        copy: Option<ShortenedCopy>,
+        now_ms: i64,
+    ) -> Result<(), StorageError> {
         let segments = self.segments.load_full();
         let (kept, removed) = segments.split_at(floor(&segments, offset) + 1);
         let mut kept = kept.to_vec();
@@ -63,7 +112,7 @@ impl Log {
         // From the end on, so that a crash in between leaves no hole.
         removed.iter().rev().try_for_each(|segment| segment.remove_files())?;
         if let Some(cut) = kept.pop() {
-            let (end, largest) = cut.truncate_to(offset)?;
+            let (end, largest) = cut.truncate_to(offset, copy)?;
             kept.push(Arc::new(Segment::existing(&self.home, cut.base_offset(), end, Some(largest))));
         }
         self.segments.store(Arc::new(kept));

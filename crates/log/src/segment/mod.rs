@@ -1,12 +1,13 @@
 //! A segment: one log file with its indexes.
 //!
 //! Only the last segment of a log grows, and only under the log's append lock. Readers need no lock: they
-//! read up to the published end, and bytes below it never change. For a truncation the log puts a new
-//! `Segment` over the same files into its view, with an id of its own.
+//! read up to the published end, and committed bytes never change. For a truncation the log puts a new
+//! `Segment` with the same file names into its view, with an id of its own.
 
 mod append;
 mod recover;
 mod search;
+mod truncate;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,6 +16,7 @@ pub(crate) use append::{Appender, NewBatch};
 pub(crate) use recover::RecoveryStart;
 pub use search::RecordPosition;
 pub(crate) use search::find_in_batch;
+pub(crate) use truncate::ShortenedCopy;
 
 use crate::error::StorageError;
 use crate::files::{FileHandle, Home, SegmentFile, Stage};

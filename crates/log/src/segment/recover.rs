@@ -191,25 +191,9 @@ impl Segment {
         self.time_index.finish()
     }
 
-    /// Cuts the files before the batch that holds `offset`; returns the end and the largest timestamp of what
-    /// remains. This object stays as it was, for readers that still have it; the log goes on with another
-    /// one.
-    pub(crate) fn truncate_to(&self, offset: i64) -> Result<((i64, u64), TimestampOffset), StorageError> {
-        let (next_offset, size) = self.end();
-        let position = self.locate(offset, size)?.map_or(size, |batch| batch.position);
-        self.offset_index.truncate_to(offset)?;
-        self.time_index.truncate_to(offset)?;
-        self.transaction_index.truncate_to(offset)?;
-        if position < size {
-            self.cut_log(position)?;
-        }
-        let largest = self.largest_timestamp_in(position)?;
-        Ok(((next_offset.min(offset), position), largest))
-    }
-
     /// Durably, before anything is written behind the cut: a power loss could bring back what was cut off,
     /// behind records that replaced its beginning.
-    fn cut_log(&self, size: u64) -> Result<(), StorageError> {
+    pub(super) fn cut_log(&self, size: u64) -> Result<(), StorageError> {
         self.log.set_size(size)?;
         self.log.sync_alone()
     }

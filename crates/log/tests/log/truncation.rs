@@ -159,3 +159,109 @@ fn a_segment_that_begins_within_the_one_before_is_cut_off() {
     assert_eq!((log.segment_base_offsets(), log.log_end_offset()), (vec![0], 3));
     log.check_invariants();
 }
+
+/// Returns a log with six committed records in one segment.
+fn committed(disk: Arc<dyn Disk>) -> Log {
+    let (log, _) = open_on(disk, with(LogConfig::default()));
+    for n in 0..6 {
+        append(&log, batch(n, &["old"])).unwrap();
+    }
+    log.flush(6).unwrap();
+    log.advance_high_watermark(6);
+    log
+}
+
+fn bytes_of(slice: &klamm_log::Slice) -> Vec<u8> {
+    let data = slice.data.as_ref().unwrap();
+    let mut bytes = vec![0; data.length];
+    klamm_log::disk::read_exact_at(&*data.file, &mut bytes, data.position).unwrap();
+    bytes
+}
+
+#[test]
+fn a_slice_of_committed_records_outlives_their_truncation() {
+    for offset in [0, 3, 5] {
+        let disk = simulated(1);
+        let log = committed(Arc::new(disk.clone()));
+        let slice = log.read(0, 6, usize::MAX, true, None).unwrap();
+        let before = bytes_of(&slice);
+        assert!(log.aborted_transactions_in(0, &slice).is_ok());
+        log.truncate_to(offset, 0).unwrap();
+        assert_eq!(bytes_of(&slice), before);
+        for n in offset..6 {
+            append(&log, batch(n, &["new"])).unwrap();
+        }
+        assert_eq!(bytes_of(&slice), before);
+        assert!(log.aborted_transactions_in(0, &slice).is_err(), "the list would be another history's");
+        let expected = (0..6).map(|n| (n, if n < offset { "old" } else { "new" }.to_owned()));
+        assert_eq!(values(&log, 0), expected.collect::<Vec<_>>());
+        log.close(true).unwrap();
+        assert_eq!(verify(&disk, Path::new(DIR)).unwrap(), []);
+    }
+}
+
+#[test]
+fn a_read_that_a_truncation_overtakes_starts_again() {
+    let interposed = InterposedDisk::new(&simulated(1));
+    let log = Arc::new(committed(Arc::new(interposed.clone())));
+    let cutter = log.clone();
+    interposed.during(Moment::FileRead, ".log", move || assert!(cutter.truncate_to(3, 0).unwrap()));
+    assert_eq!(log.read(0, 6, usize::MAX, true, None).unwrap().end_offset, 3);
+    assert!(interposed.is_done());
+}
+
+#[test]
+fn a_follower_refuses_epochs_that_go_down() {
+    let at = |offset: i64, leader_epoch| {
+        let (_, leader) = new_log(LogConfig::default());
+        leader.truncate_fully_and_start_at(offset, offset, 0).unwrap();
+        leader.append_as_leader(&[batch(0, &["a"])], LeaderAppend { leader_epoch, ..LEADER }).unwrap();
+        read_all(&leader, offset)
+    };
+    let (_, log) = new_log(LogConfig::default());
+    log.append_as_follower(&at(0, 4), 9, 0).unwrap();
+    for mixed in [at(1, 3), [at(1, 6), at(2, 5)].concat()] {
+        let refused = log.append_as_follower(&mixed, 9, 0);
+        assert!(matches!(refused, Err(AppendError::EpochGoesDown { .. })), "{refused:?}");
+        assert_eq!((log.log_end_offset(), log.latest_epoch()), (1, Some(4)));
+    }
+    log.assign_epoch(7);
+    log.append_as_follower(&[at(1, 4), at(2, 5)].concat(), 9, 0).unwrap();
+    assert_eq!(log.latest_epoch(), Some(5), "an epoch without records binds nobody");
+}
+
+#[test]
+fn a_crash_during_a_truncation_leaves_one_history_and_no_copy() {
+    use klamm_log::disk::simulated::Crash;
+    let mut ends = std::collections::BTreeSet::new();
+    for (seed, operations) in (0..4).flat_map(|seed| (0..40).map(move |operations| (seed, operations))) {
+        let disk = simulated(seed);
+        crate::support::sync_folders(&disk);
+        let log = committed(Arc::new(disk.clone()));
+        disk.crash_after(operations);
+        let is_cut = log.truncate_to(3, 0).is_ok();
+        drop(log);
+        disk.restart(if seed == 0 { Crash::Process } else { Crash::Power });
+        let (log, _) = open_simulated(&disk, LogOpening { was_clean: false, ..opening(DIR) });
+        let end = log.log_end_offset();
+        assert!(end == 3 || end == 6 && !is_cut, "seed {seed}, {operations} operations: {end}");
+        assert_eq!(values(&log, 0), (0..end).map(|n| (n, "old".to_owned())).collect::<Vec<_>>());
+        assert!(disk.list(Path::new(DIR)).unwrap().iter().all(|entry| !entry.name.ends_with(".deleted")));
+        ends.insert((end, is_cut));
+    }
+    assert!(ends.contains(&(6, false)) && ends.contains(&(3, true)), "{ends:?}");
+}
+
+#[test]
+fn only_committed_records_need_room_for_their_truncation() {
+    let disk = simulated(1);
+    let log = committed(Arc::new(disk.clone()));
+    append(&log, batch(6, &["not committed"])).unwrap();
+    disk.inject(Fault::always(Operation::Write, ".shortened", io::ErrorKind::StorageFull));
+    assert!(log.truncate_to(6, 0).unwrap());
+    assert!(log.truncate_to(3, 0).unwrap_err().postpones_truncation());
+    assert_eq!((values(&log, 0).len(), log.high_watermark(), log.is_failed()), (6, 6, false));
+    disk.heal();
+    assert!(log.truncate_to(3, 0).unwrap());
+    assert_eq!(values(&log, 0).len(), 3);
+}

@@ -105,7 +105,7 @@ impl AppendError {
             Self::NotEnoughReplicas => ErrorCode::NOT_ENOUGH_REPLICAS,
             Self::Log(E::Storage(_) | E::Closed) => ErrorCode::KAFKA_STORAGE_ERROR,
             Self::Log(E::TooLarge { .. }) => ErrorCode::RECORD_LIST_TOO_LARGE,
-            Self::Log(E::Corrupt(_)) => ErrorCode::CORRUPT_MESSAGE,
+            Self::Log(E::Corrupt(_) | E::EpochGoesDown { .. }) => ErrorCode::CORRUPT_MESSAGE,
             Self::Log(E::Empty) => ErrorCode::INVALID_RECORD,
             Self::Log(E::UnexpectedOffset { .. }) => ErrorCode::UNKNOWN_SERVER_ERROR,
             Self::Log(E::Producer(error)) => match error {

@@ -212,7 +212,10 @@ impl Partition {
     /// What comes behind a cut is not on the device, whatever the checkpoint has said so far: a recovery must
     /// look at it.
     fn noted(&self, log: &Log, cut: Result<(), StorageError>) -> Result<(), FollowError> {
-        cut.inspect_err(|error| self.log_dirs.give_up(log, error))?;
+        cut.inspect_err(|error| match error.postpones_truncation() {
+            true => tracing::error!("{}-{}: the truncation is tried again: {error}", self.topic, self.index),
+            false => self.log_dirs.give_up(log, error),
+        })?;
         Ok(self.log_dirs.checkpoint_cut(log)?)
     }
 
@@ -237,7 +240,9 @@ impl FollowError {
     pub(crate) fn error_code(&self) -> ErrorCode {
         match self {
             Self::Outdated => ErrorCode::FENCED_LEADER_EPOCH,
-            Self::Append(klamm_log::AppendError::Corrupt(_)) => ErrorCode::CORRUPT_MESSAGE,
+            Self::Append(
+                klamm_log::AppendError::Corrupt(_) | klamm_log::AppendError::EpochGoesDown { .. },
+            ) => ErrorCode::CORRUPT_MESSAGE,
             _ => ErrorCode::KAFKA_STORAGE_ERROR,
         }
     }

@@ -1,0 +1,83 @@
+//! Truncating a segment: in place, or by giving it a new log file.
+//!
+//! `sendfile` hands a socket references to the file's pages. Shortening the file zeroes the rest of its last
+//! page, and later appends refill the range, even in an answer that counts as sent. No lock can prevent that.
+//! So records that a consumer may have been given are cut off by a copy of what stays, which takes the file's
+//! name in one step. Readers keep the old file.
+
+use std::io::IoSlice;
+use std::sync::Arc;
+
+use super::Segment;
+use crate::bounds::SHORTENING_COPY_BYTES;
+use crate::disk::{self, Access};
+use crate::error::{SYNC, StorageError};
+use crate::files::Home;
+use crate::index::TimestampOffset;
+use crate::names::{FileKind, SHORTENED_SUFFIX, file_name};
+
+/// A durable copy of the part of a log file that a truncation keeps. It is removed when dropped unused.
+#[derive(Debug)]
+pub(crate) struct ShortenedCopy {
+    home: Arc<Home>,
+    segment_id: u64,
+    name: String,
+}
+
+impl Drop for ShortenedCopy {
+    fn drop(&mut self) {
+        // The next start removes a file that stays.
+        let _ = self.home.remove_file(&self.name);
+    }
+}
+
+impl Segment {
+    /// Copies the batches before the one that holds `offset`; `None` if there is no such batch. The segment
+    /// stays as it is, also after an error.
+    pub(crate) fn copy_below(
+        &self,
+        home: &Arc<Home>,
+        offset: i64,
+    ) -> Result<Option<ShortenedCopy>, StorageError> {
+        if self.size() == 0 {
+            return Ok(None);
+        }
+        let Some(first_cut) = self.locate(offset, self.size())? else { return Ok(None) };
+        let name = file_name(self.base_offset, FileKind::Log) + SHORTENED_SUFFIX;
+        let path = home.join(&name);
+        home.remove_file(&name)?;
+        let copy = ShortenedCopy { home: Arc::clone(home), segment_id: self.id, name };
+        let (from, to) = (self.handle()?, home.on("open", &path, |disk| disk.open(&path, Access::Create))?);
+        let mut buffer = vec![0; first_cut.position.min(SHORTENING_COPY_BYTES) as usize];
+        for position in (0..first_cut.position).step_by(SHORTENING_COPY_BYTES as usize) {
+            let piece = &mut buffer[..(first_cut.position - position).min(SHORTENING_COPY_BYTES) as usize];
+            disk::read_exact_at(&*from, piece, position).map_err(|e| self.log.error("read", e))?;
+            home.on("write", &path, |_| disk::write_all_at(&*to, &mut [IoSlice::new(piece)], position))?;
+        }
+        home.on(SYNC, &path, |_| to.sync_data())?;
+        Ok(Some(copy))
+    }
+
+    /// Cuts the files before the batch that holds `offset`; returns the end and the largest timestamp of what
+    /// remains. This object stays as it was, for readers that still have it; the log goes on with another
+    /// one. A `copy` from [`copy_below`](Self::copy_below) replaces the log file.
+    pub(crate) fn truncate_to(
+        &self,
+        offset: i64,
+        copy: Option<ShortenedCopy>,
+    ) -> Result<((i64, u64), TimestampOffset), StorageError> {
+        let (next_offset, size) = self.end();
+        let position = self.locate(offset, size)?.map_or(size, |batch| batch.position);
+        self.offset_index.truncate_to(offset)?;
+        self.time_index.truncate_to(offset)?;
+        self.transaction_index.truncate_to(offset)?;
+        let largest = self.largest_timestamp_in(position)?;
+        // This comes last: after a failure behind it, appends would go to a file without a name.
+        match copy.filter(|copy| copy.segment_id == self.id) {
+            Some(copy) => copy.home.replace_file(&copy.name, &file_name(self.base_offset, FileKind::Log))?,
+            None if position < size => self.cut_log(position)?,
+            None => {}
+        }
+        Ok(((next_offset.min(offset), position), largest))
+    }
+}
