@@ -247,3 +247,5 @@ pub(crate) const CONFIG_RESOURCES_MAX: usize = 20_000;
 
 /// By how many partitions a client's session may be larger than the cluster, whose metadata may lag here.
 pub(crate) const SESSION_UNKNOWN_PARTITIONS_MAX: usize = 100;
+/// Segments that are looked for in a store without the marker, before it counts as another store.
+pub(crate) const TIER_WITNESSES_MAX: usize = 16;

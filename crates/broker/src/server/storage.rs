@@ -357,9 +357,10 @@ impl StoredSettings {
             return known.clone();
         }
         let (mut settings, _) = PartitionSettings::stored(&self.image, topic, &self.layers, &self.config);
-        // The topic may be tiered by now. A log keeps its remote records until current metadata denies that.
-        let may_be_tiered = !settings.log.compact || self.image.topics.by_name(topic).is_none();
-        if may_be_tiered && klamm_config::RemoteConfig::new(&self.layers).is_enabled {
+        // The topic may be tiered, whatever this node's settings and its copy of the metadata say. A log start
+        // that was guessed from the first local segment would delete all remote records, so a log keeps its
+        // start until current metadata denies that it is tiered.
+        if !crate::internal_topics::is_internal(topic) {
             Arc::make_mut(&mut settings.log).is_tiered = true;
         }
         self.known.lock().insert(topic.to_owned(), settings.log.clone());
@@ -417,5 +418,6 @@ mod tests {
             (log.compact, log.producer_id_expiration_ms)
         };
         assert_eq!((of("keyed"), of("other")), ((true, 1_987_200_000), (false, 1_987_200_000)));
+        assert!(settings.of("keyed").is_tiered && settings.of("other").is_tiered, "no log start is guessed");
     }
 }

@@ -32,17 +32,25 @@ impl Tier {
                 .map(|(id, log)| (id, log.topic().to_owned()))
                 .collect()
         };
+        if !deleted.is_empty()
+            && let Err(error) = self.claim_store().await
+        {
+            return tracing::warn!("the remote segments of deleted topics stay for now: {error}");
+        }
+        let mut failures = Vec::new();
         for (id, topic) in deleted {
             match self.remove_partition(&topic, id).await {
                 Ok(()) => {
                     tracing::info!("{topic}-{}: removed the deleted topic's remote segments", id.partition)
                 }
-                Err(error) => {
-                    return tracing::warn!(
-                        "the remote segments of deleted topic {topic} stay for now: {error}"
-                    );
-                }
+                Err(error) => failures.push(format!("{topic}-{}: {error}", id.partition)),
             }
+        }
+        if let Some(first) = failures.first() {
+            tracing::warn!(
+                "the remote segments of {} deleted partitions stay for now: {first}",
+                failures.len()
+            );
         }
     }
 
@@ -52,7 +60,7 @@ impl Tier {
         self.write(id, &self.author(topic, id).partition_removed()).await
     }
 
-    /// The first sweep also tells the operator at once whether the store can be reached.
+    /// The first sweep also tells the operator at once whether the store can be reached, and is the cluster's.
     pub(super) async fn sweep_for_ever(self) {
         loop {
             match self.state.store.folders(self.replicas.node().cluster_id()).await {
@@ -69,13 +77,20 @@ impl Tier {
     async fn sweep(&self, folders: Vec<String>) {
         // A replay that is behind only finds fewer orphans.
         let _ = self.catch_up_all().await;
+        if let Err(error @ TierError::OtherStore { .. }) = self.recognize_store().await {
+            return tracing::error!("{error}");
+        }
+        let mut failures = Vec::new();
         for name in folders {
             let Some((partition, topic_id)) = parse_partition_folder(&name) else { continue };
             let folder = format!("{}/{name}", self.replicas.node().cluster_id());
             if let Err(error) = self.sweep_partition(&folder, TopicIdPartition { topic_id, partition }).await
             {
-                return tracing::warn!("the sweep of the remote store stops until next time: {error}");
+                failures.push(error);
             }
+        }
+        if let Some(first) = failures.first() {
+            tracing::warn!("{} folders of the remote store are swept next time: {first}", failures.len());
         }
         self.trim_metadata_topic();
     }

@@ -8,6 +8,7 @@ mod cache;
 mod cleanup;
 pub(crate) mod counters;
 mod fetches;
+mod identity;
 mod metadata_topic;
 mod new_followers;
 mod reads;
@@ -17,6 +18,7 @@ mod throttles;
 use std::collections::BTreeSet;
 use std::future::Future;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use klamm_config::{Layers, RemoteConfig};
@@ -43,6 +45,8 @@ use throttles::{Quota, Slots};
 /// A broker's part in tiered storage.
 pub(crate) struct TierState {
     store: Arc<dyn RemoteStore>,
+    /// Whether the store had the cluster's marker at some time since the start.
+    has_seen_marker: AtomicBool,
     config: arc_swap::ArcSwap<RemoteConfig>,
     replay: Mutex<metadata_topic::Replay>,
     cache: Cache,
@@ -83,6 +87,11 @@ pub(crate) enum TierError {
     Leader(ErrorCode),
     #[error("{METADATA_TOPIC} lists no segment with offset {0}")]
     NoSegment(i64),
+    #[error(
+        "the remote store, {store}, lacks {key}: it is not mounted, is not the store of the other brokers, or has \
+         lost objects; segments stay on the local disk until the mount or the klamm.remote.* settings are mended"
+    )]
+    OtherStore { store: String, key: String },
     #[error("the replica changed meanwhile")]
     Outdated,
 }
@@ -111,6 +120,7 @@ impl TierState {
         let state = Self {
             cache: Cache::new(store.clone(), config.cache_bytes as u64),
             store,
+            has_seen_marker: AtomicBool::new(false),
             replay: Mutex::default(),
             fetches: Mutex::default(),
             counters: Mutex::default(),

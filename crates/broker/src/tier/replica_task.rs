@@ -9,7 +9,7 @@ use klamm_log::remote::{RemoteFile, SegmentObjects};
 use klamm_log::{ClosedSegment, EpochStart, LocalSegments, Log, SegmentSummary, StorageError};
 use klamm_protocol::Uuid;
 use klamm_replica::tier::{
-    Limit, LocalLog, LocalSegment, Plan, Policy, RemoteSegment, Stamp, Transition, plan,
+    Limit, LocalLog, LocalSegment, Plan, Policy, RemoteSegment, Span, Stamp, Transition, plan,
 };
 
 use super::counters::Figure;
@@ -27,6 +27,7 @@ pub(super) async fn run(tier: Tier, partition: Arc<Partition>) {
             tracing::info!("{}: tiered storage tries again: {error}", partition.name());
         }
         Err(TierError::Storage(error)) => tier.replicas.note_storage_error(&error),
+        Err(error @ TierError::OtherStore { .. }) => tracing::error!("{}: {error}", partition.name()),
         Err(error) => tracing::warn!("{}: tiered storage tries again: {error}", partition.name()),
     }
 }
@@ -115,7 +116,12 @@ impl<'a> Step<'a> {
         if plan.roll {
             self.on_log(Log::roll_for_tier).await?;
         }
-        if let Some(offset) = plan.evict_below {
+        let mut found = Ok(());
+        if let Some(mut offset) = plan.evict_below {
+            found = self.find_copies(&plan.evicted_copies).await.map_err(|(missing_from, error)| {
+                offset = missing_from;
+                error
+            });
             let evicted = self.on_log(move |log, seen, now_ms| log.evict(seen, offset, now_ms)).await?;
             tracing::debug!("{name}: {} segments below {offset} left the local disk", evicted.count);
         }
@@ -123,11 +129,24 @@ impl<'a> Step<'a> {
         self.write(&plan.changes).await?;
         // A store that refuses removals must not stop copies: the local disk would fill.
         match (self.remove(&plan.remove).await, &plan.copy) {
-            (removed, None) => removed,
-            (_, Some(segment)) => self.copy(segment).await.inspect_err(|error| {
-                self.count(Figure::CopyErrors, u64::from(!matches!(error, TierError::Outdated)));
-            }),
+            (removed, None) => found.and(removed),
+            (_, Some(segment)) => {
+                self.copy(segment, plan.copy_follows.as_deref()).await.inspect_err(|error| {
+                    self.count(Figure::CopyErrors, u64::from(!matches!(error, TierError::Outdated)));
+                })
+            }
         }
+    }
+
+    /// Looks for the remote copies in this broker's store. The error has the first offset without one.
+    async fn find_copies(&self, copies: &[Span]) -> Result<(), (i64, TierError)> {
+        let Some(first) = copies.first() else { return Ok(()) };
+        self.tier.claim_store().await.map_err(|error| (first.offsets.start, error))?;
+        for span in copies {
+            let found = self.tier.find_segment(&self.tier.objects(self.partition, &span.segment)).await;
+            found.map_err(|error| (span.offsets.start, error))?;
+        }
+        Ok(())
     }
 
     async fn on_log<T: Send + 'static>(
@@ -145,6 +164,10 @@ impl<'a> Step<'a> {
     }
 
     async fn remove(&self, segments: &[Arc<RemoteSegment>]) -> Result<(), TierError> {
+        if !segments.is_empty() {
+            // In another store every removal succeeds, and the objects would stay for ever.
+            self.tier.claim_store().await.inspect_err(|_| self.count(Figure::DeleteErrors, 1))?;
+        }
         let (state, mut removed, mut result) = (&self.tier.state, Vec::new(), Ok(()));
         for segment in segments {
             let _slot = state.removals.take().await;
@@ -160,9 +183,14 @@ impl<'a> Step<'a> {
         Ok(result?)
     }
 
-    async fn copy(&self, local: &LocalSegment) -> Result<(), TierError> {
+    async fn copy(&self, local: &LocalSegment, follows: Option<&RemoteSegment>) -> Result<(), TierError> {
         let tier = self.tier;
         let _slot = tier.state.copies.take().await;
+        self.count(Figure::CopyRequests, 1);
+        tier.claim_store().await?;
+        if let Some(before) = follows {
+            tier.find_segment(&tier.objects(self.partition, before)).await?;
+        }
         self.check_unchanged()?;
         let (log, seen, offsets) = (self.log.clone(), self.seen.clone(), local.offsets.clone());
         let closed = tier.on_disk(move || log.closed_segment(&seen, offsets)).await??;
@@ -179,12 +207,13 @@ impl<'a> Step<'a> {
                 sizes: closed.sizes,
             },
         };
-        self.count(Figure::CopyRequests, 1);
         let author = tier.author(self.partition.topic(), id_of(self.partition));
         tier.write(author.partition, &[author.announce(&segment)]).await?;
         let objects = tier.objects(self.partition, &segment);
         let uploads = stream::iter(objects.parts()).map(|part| self.upload(closed.clone(), &objects, part));
         uploads.buffer_unordered(TIER_REQUESTS_PER_REPLICA_MAX).try_collect::<()>().await?;
+        // The store may have been unmounted during the upload.
+        tier.claim_store().await?;
         self.write(&[(segment.id, Transition::Finish)]).await?;
         self.count(Figure::CopyBytes, segment.bytes());
         tracing::debug!("{}: copied a segment to {}", self.partition.name(), objects.folder);

@@ -84,6 +84,10 @@ impl Tiered {
         })
     }
 
+    fn marker(&self) -> PathBuf {
+        entries(&self.root.path().join("store")).remove(0).join("klamm-store")
+    }
+
     fn wait_for_eviction(&self) {
         until("one local segment", || matches!(self.local_segments()[..], [base] if base > 0));
     }
@@ -105,6 +109,10 @@ impl Tiered {
 const TIERED: &[&str] = &["remote.storage.enable=true", "local.retention.bytes=1"];
 
 fn launch(root: &Path) -> Broker {
+    launch_with(root, &[])
+}
+
+fn launch_with(root: &Path, more: &[&str]) -> Broker {
     let root = root.display();
     let settings = [
         &*format!("log.dirs={root}/one,{root}/two"),
@@ -121,7 +129,9 @@ fn launch(root: &Path) -> Broker {
         "group.share.heartbeat.interval.ms=100",
         "log.cleaner.backoff.ms=30",
     ];
-    Broker::start_with(&settings.map(|setting| ["--set", setting]).concat())
+    Broker::start_with(
+        &settings.iter().chain(more).flat_map(|setting| ["--set", *setting]).collect::<Vec<_>>(),
+    )
 }
 
 fn entries(folder: &Path) -> Vec<PathBuf> {
@@ -342,6 +352,7 @@ fn the_store_of_a_release_is_read_continued_and_emptied() {
     let root = tempfile::tempdir().unwrap();
     unpack("released-tier.tar.gz", root.path());
     let it = Tiered { broker: launch(root.path()), root };
+    until("the store to be adopted", || it.marker().exists());
     let committed = ["--from-beginning", "-e", "--read-committed"];
     assert_eq!(it.consume(&committed), Vec::from_iter(42..200));
     assert_eq!(it.consume(&["--from", "80", "--max-count", "2"]), [-1, 80]);
@@ -354,6 +365,69 @@ fn the_store_of_a_release_is_read_continued_and_emptied() {
     assert_eq!(it.consume(&committed), Vec::from_iter(42..300));
     it.broker.out(&["topic", "delete", "t"]);
     until("an empty store", || it.remote_segments().is_empty());
+}
+
+/// An empty folder in the store's place is what a mount point looks like without its volume.
+#[test]
+fn a_store_that_is_not_the_clusters_gets_no_copy() {
+    for has_marker in [false, true] {
+        let root = tempfile::tempdir().unwrap();
+        unpack("released-tier.tar.gz", root.path());
+        let (store, away) = (root.path().join("store"), root.path().join("away"));
+        let cluster = entries(&store).remove(0);
+        fs::rename(&store, &away).unwrap();
+        fs::create_dir(&store).unwrap();
+        if has_marker {
+            fs::create_dir(&cluster).unwrap();
+            fs::write(cluster.join("klamm-store"), "of another store").unwrap();
+        }
+        let metrics = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let it = Tiered {
+            broker: launch_with(root.path(), &[&format!("klamm.metrics.listener={metrics}")]),
+            root,
+        };
+        let first_local = it.local_segments()[0];
+        it.produce(200..300);
+        until("copies to be refused", || copy_errors(metrics) > 2.0);
+        assert_eq!((it.remote_segments(), cluster.join("klamm-store").exists()), (vec![], has_marker));
+        assert!(it.local_segments()[0] <= first_local.max(201), "{:?}", it.local_segments());
+
+        fs::remove_dir_all(&store).unwrap();
+        fs::rename(&away, &store).unwrap();
+        it.wait_for_eviction();
+        assert_eq!(it.consume(&["--from-beginning", "-e", "--read-committed"]), Vec::from_iter(42..300));
+    }
+}
+
+fn copy_errors(address: std::net::SocketAddr) -> f64 {
+    use std::io::{Read, Write};
+    let (mut socket, mut page) = (std::net::TcpStream::connect(address).unwrap(), String::new());
+    write!(socket, "GET /metrics HTTP/1.0\r\nhost: {address}\r\n\r\n").unwrap();
+    socket.read_to_string(&mut page).unwrap();
+    let sum = page
+        .lines()
+        .find_map(|it| it.strip_prefix("kafka_server_brokertopicmetrics_remotecopyerrors_total "));
+    sum.map_or(0.0, |count| count.parse().unwrap())
+}
+
+/// To a follower with a store of its own, the leader's copies look like this.
+#[test]
+fn a_segment_is_evicted_only_if_this_store_has_its_copy() {
+    let it = Tiered::start(&[TIERED[0]]);
+    it.produce(0..200);
+    until("the closed segments to be copied", || {
+        it.json(&["topic", "describe", "t"])["partitions"][0]["remote_segments"]
+            == it.local_segments().len() - 1
+    });
+    let (local, second, away) =
+        (it.local_segments(), it.remote_segments().remove(1), it.root.path().join("away"));
+    fs::rename(&second, &away).unwrap();
+    it.set(&[TIERED[1]]);
+    until("the first segment to go", || it.local_segments()[0] > 0);
+    it.assert_holds(0..200);
+    assert_eq!(it.local_segments(), local[1..]);
+    fs::rename(&away, &second).unwrap();
+    it.wait_for_eviction();
 }
 
 #[test]

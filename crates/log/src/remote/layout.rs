@@ -2,7 +2,7 @@
 //! `CLUSTER_ID/TOPIC-PARTITION-TOPIC_ID/FIRST_OFFSET-LAST_OFFSET-SEGMENT_ID/FIRST_OFFSET.log`.
 //!
 //! A file's further objects add `.0000001` and so on, so that the objects in the order of their names give
-//! the file. An empty file has no object.
+//! the file. An empty file has no object. The cluster's marker is `CLUSTER_ID/klamm-store`.
 
 use std::ops::Range;
 
@@ -70,6 +70,15 @@ impl SegmentObjects {
         })
     }
 
+    /// Returns the key of an object that every whole segment has, and the range of its last byte: the end of
+    /// the batches, or without batches that of the producer snapshot.
+    pub fn last_byte(&self) -> (String, Range<u64>) {
+        let file = if self.size(RemoteFile::Log) > 0 { RemoteFile::Log } else { RemoteFile::Snapshot };
+        let position = self.size(file).saturating_sub(1);
+        let within = position % self.object_bytes;
+        (self.key(file, position), within..within + 1)
+    }
+
     /// Returns the key of the object that holds a position of a file.
     pub fn key(&self, file: RemoteFile, position: u64) -> String {
         let name = match file {
@@ -85,6 +94,11 @@ impl SegmentObjects {
             number => format!("{}/{name}.{number:07}", self.folder),
         }
     }
+}
+
+/// Returns the key of the object that marks a store as the one that holds a cluster's segments.
+pub fn marker_key(cluster_id: &str) -> String {
+    format!("{cluster_id}/klamm-store")
 }
 
 /// Returns the folder of a partition. A long topic name is shortened to fit file systems.

@@ -13,7 +13,7 @@ use std::pin::Pin;
 
 pub use bytes::Bytes;
 pub use layout::{
-    RemoteFile, SegmentObjects, parse_partition_folder, parse_segment_folder, partition_folder,
+    RemoteFile, SegmentObjects, marker_key, parse_partition_folder, parse_segment_folder, partition_folder,
     segment_folder,
 };
 pub use reader::{Block, BlockSource, RemoteBatches, SegmentReader};

@@ -6,7 +6,8 @@
 //!
 //! Invariants:
 //! - A segment is announced before its first object is stored, and marked before its first is removed.
-//! - A local segment is evicted only if finished remote segments of the same history hold all its records.
+//! - A local segment is evicted only if finished remote segments of the same history hold all its records, and
+//!   the replica has seen them in its own store. The records say only that some broker's store has them.
 //! - Objects are removed on the evidence of a record, never because a record is absent.
 
 mod catalog;

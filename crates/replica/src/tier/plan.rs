@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use klamm_protocol::Uuid;
 
-use super::{Epochs, Lineage, RemoteLog, RemoteSegment, SegmentState, Transition};
+use super::{Epochs, Lineage, RemoteLog, RemoteSegment, SegmentState, Span, Transition};
 
 /// Segments that one plan marks, and that it removes.
 const CHANGES_MAX: usize = 64;
@@ -123,12 +123,17 @@ pub struct Plan {
     pub roll: bool,
     /// The offset below which local segments are deleted.
     pub evict_below: Option<i64>,
+    /// The remote copies of those records, in order. Eviction stops before the first that the driver does not
+    /// find in its store.
+    pub evicted_copies: Vec<Span>,
     /// Records to write.
     pub changes: Vec<(Uuid, Transition)>,
     /// Segments whose objects are to be removed, before [`Transition::Removed`] is written.
     pub remove: Vec<Arc<RemoteSegment>>,
     /// The segment to announce, upload and finish.
     pub copy: Option<LocalSegment>,
+    /// The remote segment before that one. A store that lacks it is another store, and gets no copy.
+    pub copy_follows: Option<Arc<RemoteSegment>>,
     /// The closed segments that a leader has not copied.
     pub copy_lag: Backlog,
     /// The first offset that is neither local nor in a readable segment, for the operator.
@@ -163,6 +168,8 @@ pub fn plan(remote: &RemoteLog, local: &LocalLog, policy: &Policy, now_ms: i64) 
     let passed = end_of(policy.local_retention.passed(&local.segments, age_ms), local.high_watermark);
     let passed = passed.max(local.log_start_offset);
     plan.evict_below = Some(end_of(local.closed(), passed.min(copied_to))).filter(|offset| *offset > 0);
+    let is_evicted = |span: &Span| plan.evict_below.is_some_and(|offset| span.offsets.start < offset);
+    plan.evicted_copies = remote.spans(local.local_start(), local.lineage()).take_while(is_evicted).collect();
     // Only the last segment left is rolled, so an outage of the store does not cut the log into crumbs.
     plan.roll = matches!(&local.segments[..], [active] if active.bytes > 0 && active.offsets.end <= passed);
     if !leads {
@@ -182,6 +189,9 @@ pub fn plan(remote: &RemoteLog, local: &LocalLog, policy: &Policy, now_ms: i64) 
     let due = end_of(due, local.last_stable_offset);
     let unfinished = remote.segments().filter(|(_, state)| *state == SegmentState::Abandoned).count();
     plan.copy = waiting.next().filter(|next| next.offsets.end <= due && unfinished < UNFINISHED_MAX).cloned();
+    if plan.copy.is_some() && copied_to > start {
+        plan.copy_follows = remote.spans(copied_to - 1, local.lineage()).next().map(|span| span.segment);
+    }
     plan
 }
 

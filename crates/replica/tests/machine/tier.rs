@@ -219,3 +219,28 @@ fn no_damaged_record_breaks_the_replay_or_a_plan() {
         }
     }
 }
+
+#[test]
+fn a_plan_names_the_segments_that_the_store_must_have() {
+    let mut topic = Topic::default();
+    assert_eq!(topic.plan(&leader(&[0, 100, 150], &[(0, 0)]), EAGER).copy_follows, None);
+    let ids = [0..100, 100..200].map(|at| topic.segment(at.clone(), &[(0, at.start)], &[Finish]));
+    let relied_on = |log: &LocalLog| {
+        let plan = topic.plan(log, EAGER);
+        let evicted: Vec<_> = plan.evicted_copies.iter().map(|span| span.segment.id).collect();
+        (plan.evict_below, evicted, plan.copy_follows.map(|segment| segment.id))
+    };
+    let log = leader(&[0, 100, 200, 300, 310], &[(0, 0)]);
+    assert_eq!(relied_on(&log), (Some(200), ids.into(), Some(ids[1])));
+    let follower = LocalLog { leads_at: None, ..leader(&[0, 150, 310], &[(0, 0)]) };
+    assert_eq!(relied_on(&follower), (Some(150), ids.into(), None));
+    let deleted = LocalLog { log_start_offset: 200, ..log };
+    assert_eq!(relied_on(&deleted), (Some(200), vec![], None), "deleted records need no copy");
+
+    topic.segment(200..300, &[(0, 200)], &[]);
+    let mut image = MetadataImage::default();
+    let newest = |image: &MetadataImage| topic.0.newest_segments(image).map(|it| it.2.id).collect::<Vec<_>>();
+    assert_eq!(newest(&image), [ids[1]]);
+    image.provenance.last_offset = 50;
+    assert_eq!(newest(&image), []);
+}

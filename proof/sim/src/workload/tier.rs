@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use klamm_broker::segment_objects;
 use klamm_client::{Event, IsolationLevel, OffsetSpec, StartAt, TopicPartition, Uuid};
-use klamm_log::remote::{partition_folder, segment_folder};
+use klamm_log::remote::{marker_key, partition_folder, segment_folder};
 use klamm_replica::tier::{Catalog, METADATA_TOPIC, SegmentState};
 use tokio::time::{sleep, timeout};
 
@@ -68,7 +68,9 @@ pub(super) async fn audit(workload: &Workload, store: &Store) -> Result<(), Stri
             timeout(REQUEST_TIMEOUT, replay(workload)).await.map_err(|error| error.to_string())??;
         let mut expected = listed_keys(workload, admin.client(), &catalog, &cluster_id).await?;
         expected.insert(strangers_key(&cluster_id));
-        match expected.symmetric_difference(&store.keys()).next() {
+        let mut stored = store.keys();
+        stored.remove(&marker_key(&cluster_id));
+        match expected.symmetric_difference(&stored).next() {
             Some(key) if expected.contains(key) => Err(format!("{key} is missing from the store")),
             Some(key) => Err(format!("{key} is an orphan in the store")),
             None => Ok(()),

@@ -245,9 +245,10 @@ fn faulty_s3(stage: &Stage<'_>) -> Verdict {
     let verify = format!("log verify --remote --config {}", it.cluster.folder(1).settings().display());
     until("a store without orphans", || Ok(!it.klamm(&verify, "")?.contains("not listed")))?;
     stage.note(it.klamm("topic describe t", "")?)?;
-    expect_equal("partitions in the bucket", names(&s3.bucket.join(CLUSTER_ID)).len(), 3)?;
+    let in_bucket = || names(&s3.bucket.join(CLUSTER_ID));
+    expect_equal("three partitions and the marker in the bucket", in_bucket().len(), 4)?;
     it.klamm("topic delete t", "")?;
-    until("an empty bucket", || Ok(names(&s3.bucket.join(CLUSTER_ID)).is_empty()))?;
+    until("a bucket with only the marker", || Ok(in_bucket() == ["klamm-store"]))?;
     expect_none(&fs::read_to_string(it.cluster.folder(1).log())?, &[proxy::PASSWORD, "panicked"])?;
     let (requests, injected) = (s3.faults.requests.load(Relaxed), s3.faults.injected.load(Relaxed));
     stage.report(format!(
