@@ -20,6 +20,7 @@ mod response;
 mod security;
 mod server;
 mod share;
+mod stored_settings;
 mod tier;
 mod worker_threads;
 

@@ -47,6 +47,12 @@ pub trait ConfigRules: Send + Sync {
     /// What holds where no dynamic setting does: from this node's file, or the built-in default.
     fn static_value(&self, kind: ConfigResourceType, name: &str) -> Option<String>;
 
+    /// Returns the value of a topic's setting that is a number; `None` if the text is not valid.
+    fn number(&self, name: &str, text: &str) -> Option<i64>;
+
+    /// The same for a boolean.
+    fn boolean(&self, name: &str, text: &str) -> Option<bool>;
+
     /// All settings of a topic with these overrides, and where each comes from; for the response to
     /// CreateTopics.
     fn effective_topic_configs(
@@ -361,26 +367,27 @@ impl Controller {
 
     /// In-sync replicas a partition of the topic needs, never more than it has replicas.
     pub(crate) fn effective_min_isr(&self, topic: &Topic) -> usize {
-        let text = self.topic_setting(&topic.name, MIN_INSYNC_REPLICAS);
-        let min_isr = text.and_then(|text| text.parse().ok()).unwrap_or(1);
+        let min_isr =
+            self.topic_setting(&topic.name, MIN_INSYNC_REPLICAS, |name, text| self.rules.number(name, text));
+        let min_isr = min_isr.map_or(1, |count| count.max(1) as usize);
         topic.partition(0).map_or(min_isr, |partition| partition.replicas.len().min(min_isr))
     }
 
     /// Whether a leader may be elected that is not in sync.
     pub(crate) fn unclean_election_enabled(&self, topic: &Topic) -> bool {
-        self.topic_setting(&topic.name, UNCLEAN_LEADER_ELECTION).is_some_and(|value| value == "true")
+        self.topic_setting(&topic.name, UNCLEAN_LEADER_ELECTION, |name, text| self.rules.boolean(name, text))
+            == Some(true)
     }
 
-    fn topic_setting(&self, topic: &str, name: &str) -> Option<String> {
+    /// Passes over a value that is not valid, as brokers do, which also log it.
+    fn topic_setting<T>(&self, topic: &str, name: &str, read: impl Fn(&str, &str) -> Option<T>) -> Option<T> {
         let layers = [
             ConfigResource::topic(topic),
             ConfigResource::broker(self.config.node_id),
             ConfigResource::all_brokers(),
         ];
-        let dynamic = layers.iter().find_map(|resource| self.image.configs.get(resource, name));
-        dynamic
-            .map(|value| value.to_string())
-            .or_else(|| self.rules.static_value(ConfigResourceType::Topic, name))
+        let dynamic = layers.iter().find_map(|resource| read(name, self.image.configs.get(resource, name)?));
+        dynamic.or_else(|| read(name, &self.rules.static_value(ConfigResourceType::Topic, name)?))
     }
 
     pub(crate) fn configs_of(&self, resource: &ConfigResource) -> ConfigMap {

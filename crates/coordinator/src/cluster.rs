@@ -7,10 +7,11 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use klamm_metadata::configs::{ConfigResource, ConfigResourceType};
 use klamm_metadata::{MetadataDelta, MetadataImage, Topic, TopicIdPartition};
 use klamm_protocol::Uuid;
 use twox_hash::XxHash3_64;
+
+use crate::settings::{GroupOverrides, ReadOverrides};
 
 /// What Kafka puts before the fields of a topic that it hashes.
 const TOPIC_HASH_MAGIC: u8 = 0;
@@ -18,6 +19,7 @@ const TOPIC_HASH_MAGIC: u8 = 0;
 /// The present image, and what was computed from it.
 #[derive(Debug, Default)]
 pub(crate) struct ClusterView {
+    pub(crate) read_overrides: Option<ReadOverrides>,
     image: Arc<MetadataImage>,
     changes: u64,
     new_topics_offset: i64,
@@ -86,15 +88,9 @@ impl ClusterView {
         self.image.topics.iter().map(|topic| &topic.name)
     }
 
-    /// What an operator set for this group alone, as text.
-    pub(crate) fn group_setting(&self, group_id: &str, name: &str) -> Option<&Arc<str>> {
-        let resource = ConfigResource { kind: ConfigResourceType::Group, name: group_id.into() };
-        self.image.configs.get(&resource, name)
-    }
-
-    /// What an operator set for all brokers while they run, as text.
-    pub(crate) fn cluster_setting(&self, name: &str) -> Option<&Arc<str>> {
-        self.image.configs.get(&ConfigResource::all_brokers(), name)
+    /// What an operator set for a group.
+    pub(crate) fn overrides(&self, group_id: &str) -> GroupOverrides {
+        self.read_overrides.map(|read| read(&self.image, group_id)).unwrap_or_default()
     }
 
     /// The hash over those of `names` that exist, as Kafka keeps it in the records of a group. The names have

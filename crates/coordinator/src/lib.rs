@@ -42,7 +42,8 @@ pub use moment::Moment;
 pub use partition::partition_for;
 pub use record::CoordinatorRecord;
 pub use settings::{
-    ConsumerGroupSettings, GroupSettings, MigrationPolicy, Ranged, ShareGroupSettings, StreamsGroupSettings,
+    ConsumerGroupSettings, GroupOverrides, GroupSettings, MigrationPolicy, Ranged, ReadOverrides,
+    ShareGroupSettings, StreamsGroupSettings,
 };
 pub use shard::{EndMarker, OffsetsProducer, Shard};
 pub use share::{ShareStateEnd, ShareStateStart, StartingPartition};

@@ -102,6 +102,42 @@ pub struct StreamsGroupSettings {
     pub max_size: usize,
 }
 
+/// What an operator set for one group, under the names of the settings. `None` leaves the shard's setting.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct GroupOverrides {
+    /// `consumer.session.timeout.ms`.
+    pub consumer_session_timeout_ms: Option<i32>,
+    /// `consumer.heartbeat.interval.ms`.
+    pub consumer_heartbeat_interval_ms: Option<i32>,
+    /// `consumer.assignment.interval.ms`.
+    pub consumer_assignment_interval_ms: Option<i32>,
+    /// `share.session.timeout.ms`.
+    pub share_session_timeout_ms: Option<i32>,
+    /// `share.heartbeat.interval.ms`.
+    pub share_heartbeat_interval_ms: Option<i32>,
+    /// `share.assignment.interval.ms`.
+    pub share_assignment_interval_ms: Option<i32>,
+    /// `streams.session.timeout.ms`.
+    pub streams_session_timeout_ms: Option<i32>,
+    /// `streams.heartbeat.interval.ms`.
+    pub streams_heartbeat_interval_ms: Option<i32>,
+    /// `streams.assignment.interval.ms`.
+    pub streams_assignment_interval_ms: Option<i32>,
+    /// `streams.task.offset.interval.ms`.
+    pub streams_task_offset_interval_ms: Option<i32>,
+    /// `streams.initial.rebalance.delay.ms`.
+    pub streams_initial_rebalance_delay_ms: Option<i32>,
+    /// `streams.num.standby.replicas`.
+    pub streams_standby_replicas: Option<i32>,
+    /// `streams.acceptable.recovery.lag`.
+    pub streams_acceptable_recovery_lag: Option<i64>,
+    /// `streams.rack.aware.assignment.tags`.
+    pub streams_rack_aware_tags: Option<Vec<String>>,
+}
+
+/// Returns the overrides of a group in the metadata. The caller owns the table of settings, and so their parser.
+pub type ReadOverrides = fn(&klamm_metadata::MetadataImage, &str) -> GroupOverrides;
+
 /// A setting that a group may have a value of its own for, and the range that the broker allows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Ranged {
@@ -114,11 +150,10 @@ pub struct Ranged {
 }
 
 impl Ranged {
-    /// The value for a group that sets `text` itself. One that was allowed when it was set and is no longer
+    /// The value for a group that may set its `own`. One that was allowed when it was set and is no longer
     /// is moved into the range.
     #[must_use]
-    pub fn with_override(self, text: Option<&str>) -> i32 {
-        let own = text.and_then(|text| text.trim().parse::<i32>().ok());
+    pub fn with_override(self, own: Option<i32>) -> i32 {
         own.map_or(self.default, |own| own.min(self.max).max(self.min))
     }
 }

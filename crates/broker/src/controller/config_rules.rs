@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use klamm_config::alter::{self, Change, Operation, Resource};
 use klamm_config::setting::{Kind, Scope};
+use klamm_config::value::Value;
 use klamm_config::{Layers, TopicConfig, Values, describe, table};
 use klamm_controller::{ConfigChanges, ConfigRules, EffectiveConfig};
 use klamm_metadata::configs::{ConfigMap, ConfigResource, ConfigResourceType, ConfigsImage};
@@ -74,6 +75,20 @@ impl ConfigRules for NodeConfigRules {
         entries.into_iter().find(|entry| entry.name == name).and_then(|entry| entry.value)
     }
 
+    fn number(&self, name: &str, text: &str) -> Option<i64> {
+        match table::find(Scope::Topic, name)?.parse(text) {
+            Ok(Value::Integer(number)) => Some(number),
+            _ => None,
+        }
+    }
+
+    fn boolean(&self, name: &str, text: &str) -> Option<bool> {
+        match table::find(Scope::Topic, name)?.parse(text) {
+            Ok(Value::Boolean(is_on)) => Some(is_on),
+            _ => None,
+        }
+    }
+
     fn effective_topic_configs(
         &self,
         overrides: &BTreeMap<Arc<str>, Arc<str>>,
@@ -138,6 +153,14 @@ mod tests {
             ConfigResource { kind: ConfigResourceType::from_code(resource.0), name: resource.1.into() };
         let changes = ConfigChanges::from([(name.into(), value.map(Into::into))]);
         NodeConfigRules::new(Layers::default()).validate(stored, &resource, &changes, false).is_ok()
+    }
+
+    /// A controller that took `2 ` for 1 would remember no eligible leaders.
+    #[test]
+    fn the_controller_reads_values_as_brokers_do() {
+        let rules = NodeConfigRules::new(Layers::default());
+        assert_eq!(rules.number("min.insync.replicas", "2 "), Some(2));
+        assert_eq!(rules.boolean("unclean.leader.election.enable", " TRUE"), Some(true));
     }
 
     #[test]

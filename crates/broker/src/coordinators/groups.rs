@@ -93,7 +93,7 @@ impl Machine for Shard {
     type Write<'a> = Write<'a>;
 
     fn inactive(settings: GroupSettings) -> Self {
-        Self::new(settings)
+        Self::new(settings).with_overrides(crate::stored_settings::group_overrides)
     }
 
     fn start_loading(&mut self, _leader_epoch: i32) {

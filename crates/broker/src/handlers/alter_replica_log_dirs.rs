@@ -41,7 +41,9 @@ fn start_all(broker: &Arc<Broker>, moves: Vec<Move>) -> Vec<(TopicPartition, Err
     moves
         .into_iter()
         .map(|(replica, path)| {
-            let error_code = start(broker, &replica, Path::new(&path)).err().unwrap_or(ErrorCode::NONE);
+            let error_code = start(broker, &replica, &klamm_config::absolute_log_dir(&path))
+                .err()
+                .unwrap_or(ErrorCode::NONE);
             (replica, error_code)
         })
         .collect()

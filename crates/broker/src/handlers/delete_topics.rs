@@ -81,9 +81,10 @@ fn refuse_tier_metadata(
         .topics
         .by_name(METADATA_TOPIC)
         .filter(|topic| name == Some(METADATA_TOPIC) || topic.id == topic_id)?;
-    let mut settings =
-        image.configs.iter().filter_map(|(of, _)| image.configs.get(of, "remote.storage.enable"));
-    settings.any(|value| value.trim().eq_ignore_ascii_case("true")).then(|| DeletableTopicResult {
+    let layers = context.broker.layers();
+    let is_tiered =
+        |topic: &str| crate::stored_settings::of_topic(&image, topic, &layers).remote_storage_enable;
+    image.topics.iter().any(|topic| is_tiered(&topic.name)).then(|| DeletableTopicResult {
         name: Some(METADATA_TOPIC.into()),
         topic_id,
         error_code: ErrorCode::POLICY_VIOLATION,

@@ -76,7 +76,7 @@ fn answer(
     }
     let settings = ShareSettings::of(&session.group_id, &image, &broker.config());
     ShareAcknowledgeResponse {
-        acquisition_lock_timeout_ms: settings.records.record_lock_duration_ms as i32,
+        acquisition_lock_timeout_ms: settings.map_or(0, |it| it.records.record_lock_duration_ms as i32),
         responses,
         node_endpoints: leader_endpoints(broker, listener, &leaders, node_endpoint),
         ..ShareAcknowledgeResponse::default()

@@ -79,6 +79,7 @@ impl ShareFetch {
     fn begin(context: &RequestContext<'_>, request: &ShareFetchRequest<'_>) -> Result<Self, ErrorCode> {
         let broker = context.broker;
         let session = check_member(broker, request.group_id.as_deref(), request.member_id.as_deref())?;
+        let settings = ShareSettings::of(&session.group_id, &broker.image(), &broker.config())?;
         let limits = [request.max_bytes, request.min_bytes, request.max_records, request.max_wait_ms];
         if request.is_renew_ack && limits != [0; 4] {
             return Err(ErrorCode::INVALID_REQUEST);
@@ -132,7 +133,7 @@ impl ShareFetch {
             broker: broker.clone(),
             responder: context.responder(),
             listener: context.peer.listener.clone(),
-            settings: ShareSettings::of(&session.group_id, &broker.image(), &broker.config()),
+            settings,
             session,
             epoch: request.share_session_epoch,
             partitions: if request.is_renew_ack { Vec::new() } else { partitions },

@@ -6,7 +6,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_metadata::configs::ConfigResource;
 use klamm_protocol::messages::ProduceRequest;
 use klamm_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use klamm_protocol::{ErrorCode, Records};
@@ -21,14 +20,14 @@ use crate::limits::{DEAD_LETTER_ATTEMPTS_MAX, DEAD_LETTER_RETRY_MS};
 
 /// How much of the log is read at a time to copy records.
 const READ_BYTES: usize = 1024 * 1024;
-/// The setting by which a topic takes dead letters.
-const TOPIC_ALLOWS: &str = "errors.deadletterqueue.group.enable";
 
 /// Why records are not in the dead-letter topic.
 #[derive(Debug, thiserror::Error)]
 enum BuryError {
     #[error("the topic does not exist")]
     NoTopic,
+    #[error("the group's settings are not valid")]
+    Settings,
     #[error("the topic does not take dead letters: errors.deadletterqueue.group.enable is not true")]
     NotAllowed,
     #[error("the topic's name does not begin with {0:?}")]
@@ -73,7 +72,8 @@ impl SharedPartition {
         letter: &DeadLetter,
     ) -> Result<(), BuryError> {
         let settings =
-            ShareSettings::of(&self.key().group_id, &shares.node().image(), &shares.node().config());
+            ShareSettings::of(&self.key().group_id, &shares.node().image(), &shares.node().config())
+                .map_err(|_| BuryError::Settings)?;
         let topic = settings.dead_letter_topic.as_deref().ok_or(BuryError::NoTopic)?;
         check_topic(shares, topic).await?;
         let mut rest = *letter;
@@ -177,10 +177,8 @@ async fn check_topic(shares: &SharedPartitions, topic: &str) -> Result<(), BuryE
     if !exists() {
         return Err(BuryError::NoTopic);
     }
-    let image = shares.node().image();
-    let allows = image.configs.get(&ConfigResource::topic(topic), TOPIC_ALLOWS);
-    let allows = allows.is_some_and(|text| text.trim().eq_ignore_ascii_case("true"));
-    if allows { Ok(()) } else { Err(BuryError::NotAllowed) }
+    let config = crate::stored_settings::of_topic(&shares.node().image(), topic, &shares.node().layers());
+    if config.takes_dead_letters { Ok(()) } else { Err(BuryError::NotAllowed) }
 }
 
 async fn produce_with_retries(

@@ -1,13 +1,14 @@
 //! A share group's delivery settings: the group's own, or else the broker's.
 
-use klamm_config::BrokerConfig;
+use klamm_config::{BrokerConfig, IsolationLevel, OffsetReset};
 use klamm_coordinator::Ranged;
 use klamm_metadata::MetadataImage;
-use klamm_metadata::configs::{ConfigResource, ConfigResourceType};
 use klamm_metadata::features::SHARE_VERSION;
+use klamm_protocol::ErrorCode;
 use klamm_replica::share::ShareRecordSettings;
 
 use crate::replicas::partition::Isolation;
+use crate::stored_settings;
 
 /// From this level of `share.version` on there are dead-letter topics.
 const DEAD_LETTERS_SINCE: i16 = 2;
@@ -24,75 +25,74 @@ pub(crate) struct ShareSettings {
     pub(super) copies_dead_letters: bool,
 }
 
-/// Where a group begins with a partition that it has never consumed (`share.auto.offset.reset`).
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum OffsetReset {
-    Earliest,
-    Latest,
-    /// At the first record that is no older.
-    ByDuration {
-        ms: i64,
-    },
-}
-
 impl ShareSettings {
-    pub(crate) fn of(group_id: &str, image: &MetadataImage, broker: &BrokerConfig) -> Self {
-        let resource = ConfigResource { kind: ConfigResourceType::Group, name: group_id.into() };
-        let text = |name| image.configs.get(&resource, name).map(|text| &**text);
-        let number = |name, default, min, max| Ranged { default, min, max }.with_override(text(name));
-        let dead_letter_topic = text("errors.deadletterqueue.topic.name").filter(|name| !name.is_empty());
+    /// # Errors
+    /// `INVALID_CONFIG` if a stored value is not valid. A default in its place could skip records, or deliver
+    /// aborted ones.
+    pub(crate) fn of(
+        group_id: &str,
+        image: &MetadataImage,
+        broker: &BrokerConfig,
+    ) -> Result<Self, ErrorCode> {
+        let own = stored_settings::of_group(image, group_id).map_err(|_| ErrorCode::INVALID_CONFIG)?;
+        let number = |own, default, min, max| Ranged { default, min, max }.with_override(own);
         let has_dead_letters = image.features.level(SHARE_VERSION.name) >= DEAD_LETTERS_SINCE;
-        let dead_letter_topic = dead_letter_topic.filter(|_| has_dead_letters).map(str::to_owned);
+        let dead_letter_topic =
+            Some(own.dead_letter_topic).filter(|name| has_dead_letters && !name.is_empty());
         let records = ShareRecordSettings {
             delivery_count_limit: number(
-                "share.delivery.count.limit",
+                own.share_delivery_count_limit,
                 broker.group_share_delivery_count_limit,
                 broker.group_share_min_delivery_count_limit,
                 broker.group_share_max_delivery_count_limit,
             ) as i16,
             record_lock_duration_ms: number(
-                "share.record.lock.duration.ms",
+                own.share_record_lock_duration_ms,
                 broker.group_share_record_lock_duration_ms,
                 broker.group_share_min_record_lock_duration_ms,
                 broker.group_share_max_record_lock_duration_ms,
             )
             .into(),
             max_record_locks: number(
-                "share.partition.max.record.locks",
+                own.share_partition_max_record_locks,
                 broker.group_share_partition_max_record_locks,
                 broker.group_share_min_partition_max_record_locks,
                 broker.group_share_max_partition_max_record_locks,
             )
             .into(),
-            renew_acknowledge_enable: text("share.renew.acknowledge.enable").is_none_or(is_true),
+            renew_acknowledge_enable: own.share_renew_acknowledge_enable,
             has_dead_letter_topic: dead_letter_topic.is_some(),
         };
-        Self {
+        Ok(Self {
             records,
-            isolation: match text("share.isolation.level") {
-                Some("read_committed") => Isolation::ReadCommitted,
-                _ => Isolation::ReadUncommitted,
+            isolation: match own.share_isolation_level {
+                IsolationLevel::ReadCommitted => Isolation::ReadCommitted,
+                IsolationLevel::ReadUncommitted => Isolation::ReadUncommitted,
             },
-            offset_reset: text("share.auto.offset.reset").map_or(OffsetReset::Latest, OffsetReset::parse),
+            offset_reset: own.share_auto_offset_reset,
             dead_letter_topic,
-            copies_dead_letters: text("errors.deadletterqueue.copy.record.enable").is_some_and(is_true),
-        }
+            copies_dead_letters: own.copies_dead_letters,
+        })
     }
 }
 
-fn is_true(text: &str) -> bool {
-    text.trim().eq_ignore_ascii_case("true")
-}
+#[cfg(test)]
+mod tests {
+    use klamm_metadata::configs::ConfigResourceType;
 
-impl OffsetReset {
-    /// The settings were checked when they were set.
-    fn parse(text: &str) -> Self {
-        match text.trim().to_ascii_lowercase().as_str() {
-            "earliest" => Self::Earliest,
-            other => match other.strip_prefix("by_duration:").and_then(klamm_config::validity::duration_ms) {
-                Some(ms) => Self::ByDuration { ms },
-                None => Self::Latest,
-            },
-        }
+    use super::*;
+
+    fn settings(name: &str, text: &str) -> Result<ShareSettings, ErrorCode> {
+        let image = stored_settings::tests::image(ConfigResourceType::Group, "g", &[(name, text)]);
+        ShareSettings::of("g", &image, &BrokerConfig::new(&klamm_config::Layers::default()).unwrap())
+    }
+
+    #[test]
+    fn a_value_counts_as_it_was_checked_or_not_at_all() {
+        let isolation = settings("share.isolation.level", "read_committed ").unwrap().isolation;
+        assert!(matches!(isolation, Isolation::ReadCommitted));
+        let reset = settings("share.auto.offset.reset", "by_duration:PT1H").unwrap().offset_reset;
+        assert_eq!(reset, OffsetReset::ByDuration { ms: 3_600_000 });
+        assert_eq!(settings("share.isolation.level", "committed").err(), Some(ErrorCode::INVALID_CONFIG));
     }
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
+use klamm_config::OffsetReset;
 use klamm_coordinator::{ShareStateBatch, ShareStateChange, ShareStateKey, ShareStateReply};
 use klamm_protocol::ErrorCode;
 use klamm_replica::share::{
@@ -12,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
 use super::SharedPartitions;
-use super::settings::{OffsetReset, ShareSettings};
+use super::settings::ShareSettings;
 use crate::coordinators::share_state::ShareStateRequest;
 use crate::environment::Place;
 use crate::replicas::partition::{OffsetWaiters, Partition, Reader, Waiting};
@@ -111,7 +112,8 @@ impl SharedPartition {
         start_offset: i64,
         batches: &[ShareStateBatch],
     ) -> Result<Vec<DeadLetter>, ErrorCode> {
-        let settings = ShareSettings::of(&self.key.group_id, &shares.node().image(), &shares.node().config());
+        let settings =
+            ShareSettings::of(&self.key.group_id, &shares.node().image(), &shares.node().config())?;
         let start_offset = match start_offset {
             0.. => start_offset,
             _ => self.choose_start(shares, settings.offset_reset, state_epoch).await?,

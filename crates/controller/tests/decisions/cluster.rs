@@ -63,6 +63,14 @@ impl ConfigRules for Rules {
         Some(value.to_owned())
     }
 
+    fn number(&self, _: &str, text: &str) -> Option<i64> {
+        text.parse().ok()
+    }
+
+    fn boolean(&self, _: &str, text: &str) -> Option<bool> {
+        text.parse().ok()
+    }
+
     fn effective_topic_configs(
         &self,
         overrides: &BTreeMap<Arc<str>, Arc<str>>,

@@ -7,7 +7,7 @@ use super::state::State;
 use crate::cluster::ClusterView;
 use crate::moment::Moment;
 use crate::record::CoordinatorRecord;
-use crate::settings::{GroupSettings, Ranged};
+use crate::settings::GroupSettings;
 
 /// What a decision looks at beside the group.
 pub(crate) struct Surroundings<'s> {
@@ -54,21 +54,17 @@ impl<'g> Draft<'g> {
 
 impl Surroundings<'_> {
     pub(crate) fn session_timeout_ms(&self, group_id: &str) -> i64 {
-        self.setting(group_id, "consumer.session.timeout.ms", self.settings.consumer.session_timeout_ms)
+        let own = self.cluster.overrides(group_id).consumer_session_timeout_ms;
+        self.settings.consumer.session_timeout_ms.with_override(own).into()
     }
 
     pub(super) fn heartbeat_interval_ms(&self, group_id: &str) -> i64 {
-        self.setting(group_id, "consumer.heartbeat.interval.ms", self.settings.consumer.heartbeat_interval_ms)
+        let own = self.cluster.overrides(group_id).consumer_heartbeat_interval_ms;
+        self.settings.consumer.heartbeat_interval_ms.with_override(own).into()
     }
 
     pub(super) fn assignment_interval_ms(&self, group_id: &str) -> i64 {
-        let mut broker = self.settings.consumer.assignment_interval_ms;
-        let for_all = self.cluster.cluster_setting("group.consumer.assignment.interval.ms");
-        broker.default = for_all.and_then(|text| text.trim().parse().ok()).unwrap_or(broker.default);
-        self.setting(group_id, "consumer.assignment.interval.ms", broker)
-    }
-
-    fn setting(&self, group_id: &str, name: &str, broker: Ranged) -> i64 {
-        broker.with_override(self.cluster.group_setting(group_id, name).map(|text| &**text)).into()
+        let own = self.cluster.overrides(group_id).consumer_assignment_interval_ms;
+        self.settings.consumer.assignment_interval_ms.with_override(own).into()
     }
 }

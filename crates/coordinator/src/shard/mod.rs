@@ -157,6 +157,13 @@ impl Shard {
         }
     }
 
+    /// Lets groups have settings of their own.
+    #[must_use]
+    pub fn with_overrides(mut self, read: crate::ReadOverrides) -> Self {
+        self.cluster.read_overrides = Some(read);
+        self
+    }
+
     /// Changes the settings; what is under way keeps its deadlines.
     pub fn set_settings(&mut self, settings: GroupSettings) {
         self.settings = settings;

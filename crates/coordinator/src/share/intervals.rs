@@ -2,7 +2,7 @@
 
 use crate::cluster::ClusterView;
 use crate::moment::Moment;
-use crate::settings::{Ranged, ShareGroupSettings};
+use crate::settings::ShareGroupSettings;
 
 /// The settings that count for one group.
 #[derive(Debug, Clone, Copy)]
@@ -16,13 +16,20 @@ pub(crate) struct Intervals {
 
 impl Intervals {
     pub(crate) fn of(group_id: &str, settings: &ShareGroupSettings, cluster: &ClusterView) -> Self {
-        let of_group = |name: &str, broker: Ranged| {
-            i64::from(broker.with_override(cluster.group_setting(group_id, name).map(|text| &**text)))
-        };
+        let own = cluster.overrides(group_id);
         Self {
-            session_timeout_ms: of_group("share.session.timeout.ms", settings.session_timeout_ms),
-            heartbeat_interval_ms: of_group("share.heartbeat.interval.ms", settings.heartbeat_interval_ms),
-            assignment_interval_ms: of_group("share.assignment.interval.ms", settings.assignment_interval_ms),
+            session_timeout_ms: settings
+                .session_timeout_ms
+                .with_override(own.share_session_timeout_ms)
+                .into(),
+            heartbeat_interval_ms: settings
+                .heartbeat_interval_ms
+                .with_override(own.share_heartbeat_interval_ms)
+                .into(),
+            assignment_interval_ms: settings
+                .assignment_interval_ms
+                .with_override(own.share_assignment_interval_ms)
+                .into(),
             initialize_retry_interval_ms: settings.initialize_retry_interval_ms,
             max_size: settings.max_size,
         }

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use klamm_protocol::messages::streams_group_metadata_value::LastAssignmentConfig;
 
 use crate::cluster::ClusterView;
-use crate::settings::{Ranged, StreamsGroupSettings};
+use crate::settings::StreamsGroupSettings;
 
 /// The settings of one group.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,34 +23,31 @@ pub(crate) struct Terms {
 
 impl Terms {
     pub(crate) fn of(group_id: &str, broker: &StreamsGroupSettings, cluster: &ClusterView) -> Self {
-        let own = |name: &str| cluster.group_setting(group_id, name).map(|text| text.trim());
-        let ranged = |name: &str, broker: Ranged| broker.with_override(own(name));
-        let for_all = cluster.cluster_setting("group.streams.assignment.interval.ms");
-        let interval = for_all.and_then(|text| text.trim().parse().ok());
-        let assignment_interval = Ranged {
-            default: interval.unwrap_or(broker.assignment_interval_ms.default),
-            ..broker.assignment_interval_ms
-        };
-        let tags = own("streams.rack.aware.assignment.tags").map(|text| {
-            text.split(',').map(|tag| tag.trim().to_owned()).filter(|tag| !tag.is_empty()).collect()
-        });
-        let lag = own("streams.acceptable.recovery.lag").and_then(|text| text.parse().ok());
+        let own = cluster.overrides(group_id);
         Self {
-            session_timeout_ms: ranged("streams.session.timeout.ms", broker.session_timeout_ms).into(),
-            heartbeat_interval_ms: ranged("streams.heartbeat.interval.ms", broker.heartbeat_interval_ms),
-            task_offset_interval_ms: ranged(
-                "streams.task.offset.interval.ms",
-                broker.task_offset_interval_ms,
-            ),
-            assignment_interval_ms: ranged("streams.assignment.interval.ms", assignment_interval).into(),
-            initial_rebalance_delay_ms: ranged(
-                "streams.initial.rebalance.delay.ms",
-                broker.initial_rebalance_delay_ms,
-            )
-            .into(),
-            acceptable_recovery_lag: lag.unwrap_or(broker.acceptable_recovery_lag),
-            standby_replicas: ranged("streams.num.standby.replicas", broker.standby_replicas),
-            tags: tags.unwrap_or_else(|| broker.rack_aware_tags.clone()),
+            session_timeout_ms: broker
+                .session_timeout_ms
+                .with_override(own.streams_session_timeout_ms)
+                .into(),
+            heartbeat_interval_ms: broker
+                .heartbeat_interval_ms
+                .with_override(own.streams_heartbeat_interval_ms),
+            task_offset_interval_ms: broker
+                .task_offset_interval_ms
+                .with_override(own.streams_task_offset_interval_ms),
+            assignment_interval_ms: broker
+                .assignment_interval_ms
+                .with_override(own.streams_assignment_interval_ms)
+                .into(),
+            initial_rebalance_delay_ms: broker
+                .initial_rebalance_delay_ms
+                .with_override(own.streams_initial_rebalance_delay_ms)
+                .into(),
+            standby_replicas: broker.standby_replicas.with_override(own.streams_standby_replicas),
+            acceptable_recovery_lag: own
+                .streams_acceptable_recovery_lag
+                .unwrap_or(broker.acceptable_recovery_lag),
+            tags: own.streams_rack_aware_tags.unwrap_or_else(|| broker.rack_aware_tags.clone()),
         }
     }
 

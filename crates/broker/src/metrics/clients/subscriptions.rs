@@ -3,8 +3,11 @@
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
+use klamm_config::ClientMetricsConfig;
 use klamm_config::pattern::{MatchError, Pattern};
 use klamm_metadata::configs::{ConfigMap, ConfigResourceType, ConfigsImage};
+
+use crate::controller::config_rules::values;
 
 const INTERVAL_MS_DEFAULT: i32 = 300_000;
 const ALL: &str = "*";
@@ -35,7 +38,10 @@ pub(super) struct Subscriptions(Vec<Rule>);
 
 struct Rule {
     settings: ConfigMap,
-    /// By selector. `None` if a pattern cannot be compiled; the rule then matches no client.
+    /// `None` if a value is not valid.
+    config: Option<ClientMetricsConfig>,
+    /// By selector. `None` if a value is not valid or a pattern cannot be compiled; the rule then matches no
+    /// client.
     patterns: Option<Vec<(String, Pattern)>>,
 }
 
@@ -49,20 +55,23 @@ impl Subscriptions {
 
     /// Returns the subscription of a client, which is given as selectors with their values.
     pub(super) fn of(&self, client: &[(&str, String)]) -> Subscription {
-        let matching = || self.0.iter().filter(|rule| rule.matches(client)).map(|rule| &rule.settings);
-        let mut prefixes: BTreeSet<_> =
-            matching().flat_map(|it| list(it, "metrics")).map(str::to_owned).collect();
+        let matching =
+            || self.0.iter().filter(|rule| rule.matches(client)).filter_map(|rule| rule.config.as_ref());
+        let mut prefixes: BTreeSet<_> = matching().flat_map(|it| &it.metrics).cloned().collect();
         if prefixes.contains(ALL) {
             prefixes.retain(|prefix| prefix == ALL);
         }
-        let intervals = matching().filter_map(|it| it.get("interval.ms")?.trim().parse().ok());
+        let intervals = matching().map(|it| it.interval_ms);
         Subscription { prefixes, interval_ms: intervals.fold(INTERVAL_MS_DEFAULT, i32::min) }
     }
 }
 
 impl Rule {
     fn new(settings: &ConfigMap) -> Self {
-        let patterns = list(settings, "match").map(|entry| {
+        let config = ClientMetricsConfig::new(&values(settings.iter()))
+            .inspect_err(|error| tracing::warn!("a client metrics subscription selects no client: {error}"))
+            .ok();
+        let compile = |entry: &String| {
             let (selector, pattern) = entry.split_once('=')?;
             let regex = Pattern::new(pattern.trim()).inspect_err(|error| {
                 tracing::warn!(
@@ -70,8 +79,9 @@ impl Rule {
                 );
             });
             Some((selector.trim().to_owned(), regex.ok()?))
-        });
-        Self { settings: settings.clone(), patterns: patterns.collect() }
+        };
+        let patterns = config.as_ref().and_then(|config| config.selectors.iter().map(compile).collect());
+        Self { settings: settings.clone(), config, patterns }
     }
 
     fn matches(&self, client: &[(&str, String)]) -> bool {
@@ -86,10 +96,6 @@ impl Rule {
         };
         self.patterns.as_ref().is_some_and(|patterns| patterns.iter().all(holds))
     }
-}
-
-fn list<'s>(settings: &'s ConfigMap, name: &str) -> impl Iterator<Item = &'s str> + use<'s> {
-    settings.get(name).into_iter().flat_map(|text| text.split(',')).map(str::trim).filter(|it| !it.is_empty())
 }
 
 #[cfg(test)]
