@@ -17,6 +17,25 @@ const BYTES_CONVERTER: &str = "org.apache.kafka.connect.converters.ByteArrayConv
 
 /// Prefixes of the top-level settings that connectors get beside those that they define.
 const FOR_CONNECTORS: &[&str] = &["config.providers", "replication.policy", "klamm."];
+/// Prefixes of the further settings that a connector, its clients or its worker read behind `SOURCE->TARGET.`.
+const FOR_FLOWS: &[&str] = &[
+    "admin.",
+    "consumer.",
+    "errors.",
+    "exactly.once.support",
+    "header.converter",
+    "key.converter",
+    "offsets.storage.topic",
+    "predicates",
+    "producer.",
+    "source.",
+    "target.",
+    "topic.creation.",
+    "transaction.boundary",
+    "transforms",
+    "use.defaults.from",
+    "value.converter",
+];
 /// Prefixes of the top-level settings that workers get.
 const FOR_WORKERS: &[&str] = &[
     "offset.storage",
@@ -59,7 +78,14 @@ impl MirrorFile {
     }
 
     /// Takes the settings of such a file.
-    pub fn new(settings: Settings) -> Result<Self, Error> {
+    pub fn new(mut settings: Settings) -> Result<Self, Error> {
+        // MirrorMaker logs an error for such a flow, leaves it out, and runs the others.
+        for (name, value) in settings.iter_mut().filter(|(name, _)| is_flows_switch(name)) {
+            if value.split_once('#').is_some_and(|(before, _)| before.trim().eq_ignore_ascii_case("false")) {
+                tracing::warn!("{name} is taken as false; a comment needs a line of its own");
+                *value = "false".to_owned();
+            }
+        }
         let config = Config::new(ConfigDef::new(), settings)?;
         let mut clusters = config.get::<Option<Vec<String>>>("clusters")?.unwrap_or_default();
         clusters.retain(|alias| !alias.is_empty());
@@ -118,7 +144,8 @@ impl MirrorFile {
         flow.bandwidth()?;
         flow.consumer_config(Side::Source)?;
         flow.producer_config(Side::Target)?;
-        Ok(Flow { worker: self.resolve(self.worker_settings(source, target))?, ..flow })
+        let (worker, clusters) = (self.worker_settings(source, target), [source, target].map(str::to_owned));
+        Ok(Flow { worker: self.resolve(worker)?, clusters, ..flow })
     }
 
     /// Fails unless the file has a cluster of this alias.
@@ -132,15 +159,32 @@ impl MirrorFile {
     /// Returns the settings that reach no worker and no connector. MirrorMaker ignores them silently.
     pub fn ignored_settings(&self) -> Vec<&str> {
         let defined = settings::all();
-        let flows = self.pairs(&[]).map(|(source, target)| format!("{source}->{target}."));
-        let scopes: Vec<_> = self.clusters.iter().map(|alias| format!("{alias}.")).chain(flows).collect();
+        let scopes: Vec<_> = self.clusters.iter().map(|alias| format!("{alias}.")).collect();
         let mut prefixes =
             [FOR_CONNECTORS, FOR_WORKERS, FOR_LISTENER, &["clusters", "dedicated.mode."]].concat();
         prefixes.extend(scopes.iter().map(String::as_str));
-        let is_used = |name: &str| {
-            has_prefix(name, &prefixes) || is_connection_setting(name) || defined.setting(name).is_some()
+        let of_flows = [FOR_CONNECTORS, FOR_FLOWS].concat();
+        let is_used = |name: &str| match self.behind_flow(name) {
+            Some(name) => has_prefix(name, &of_flows) || defined.setting(name).is_some(),
+            None => {
+                has_prefix(name, &prefixes) || is_connection_setting(name) || defined.setting(name).is_some()
+            }
         };
         self.settings().keys().map(String::as_str).filter(|name| !is_used(name)).collect()
+    }
+
+    /// Returns what to do about one of the [ignored settings](Self::ignored_settings).
+    pub fn advice_on(&self, ignored: &str) -> String {
+        match ignored.strip_suffix(".blacklist") {
+            Some(filter) => format!("since Kafka 4.0 its name is {filter}.exclude"),
+            None if self.behind_flow(ignored).is_some() => "check its spelling".to_owned(),
+            None => "check its spelling, or put ALIAS. or SOURCE->TARGET. before it".to_owned(),
+        }
+    }
+
+    /// Returns the rest of a name that begins with `SOURCE->TARGET.`.
+    fn behind_flow<'n>(&self, name: &'n str) -> Option<&'n str> {
+        self.pairs(&[]).find_map(|(source, target)| name.strip_prefix(&format!("{source}->{target}.")))
     }
 
     /// Returns the pairs of a source and one of `targets`, or any target if none is given.
@@ -231,6 +275,10 @@ impl MirrorFile {
         }
         Ok(settings)
     }
+}
+
+fn is_flows_switch(name: &str) -> bool {
+    name.contains("->") && name.ends_with(".enabled")
 }
 
 fn has_prefix(name: &str, prefixes: &[&str]) -> bool {

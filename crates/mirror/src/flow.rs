@@ -38,6 +38,9 @@ pub struct Flow {
     pub policy: ReplicationPolicy,
     /// The settings of the flow's worker; empty inside a connector.
     pub(crate) worker: Settings,
+    /// The names that the file gives the source and the target. `source.cluster.alias` and
+    /// `target.cluster.alias` may give them other aliases. Empty inside a connector.
+    pub(crate) clusters: [String; 2],
 }
 
 impl Flow {
@@ -62,6 +65,7 @@ impl Flow {
             topic_configs: Filter::new(&config, "config.properties")?,
             policy: ReplicationPolicy::new(&config)?,
             worker: Settings::new(),
+            clusters: Default::default(),
             config,
         })
     }

@@ -109,7 +109,7 @@ impl Node {
     }
 }
 
-fn worker(file: &MirrorFile, Flow { source, target, .. }: &Flow) -> DedicatedWorker {
+fn worker(file: &MirrorFile, Flow { clusters: [source, target], .. }: &Flow) -> DedicatedWorker {
     let connector = |name: &str| (name.to_owned(), file.connector_settings(source, target, name));
     DedicatedWorker {
         flow: [source.clone(), target.clone()],
@@ -120,7 +120,7 @@ fn worker(file: &MirrorFile, Flow { source, target, .. }: &Flow) -> DedicatedWor
 
 /// Fails if a flow cannot keep the promise that it asks for, or would copy its own copies for ever.
 fn check(file: &MirrorFile, flow: &Flow) -> Result<(), Error> {
-    let Flow { source, target, config, .. } = flow;
+    let Flow { clusters: [source, target], config, .. } = flow;
     let is_required = config
         .get::<Option<String>>("exactly.once.support")?
         .is_some_and(|it| it.eq_ignore_ascii_case("required"));

@@ -104,9 +104,7 @@ impl Mirror {
     async fn serve(&self) -> Result<(), Failure> {
         let file = self.file.read()?;
         for name in file.ignored_settings() {
-            note(&format!(
-                "setting {name} has no effect; check its spelling, or put ALIAS. or SOURCE->TARGET. before it"
-            ));
+            note(&format!("setting {name} has no effect; {}", file.advice_on(name)));
         }
         let flows = self.file.select(&file)?;
         let node = Node::start(&file, &self.file.clusters, self.listen.as_deref()).await?;

@@ -8,6 +8,7 @@
 //! - Nothing is appended to a copy before its last records were compared with the source's, in the source's
 //!   present leader epoch.
 //! - A group's offset is never copied beyond the committed end of the copy.
+//! - A topic gets the denials that guard its records before it is created.
 //! - A diverged tail is saved in a topic of its own before it is truncated.
 
 mod acls;
@@ -90,9 +91,10 @@ impl Mirror {
         let mut mirrors = Vec::new();
         for flow in &flows {
             mirrors.push(Self::new(flow.clone(), true, environment)?);
-            if !flows.iter().any(|back| back.source == flow.target && back.target == flow.source) {
+            let [source, target] = &flow.clusters;
+            if !flows.iter().any(|back| back.clusters[0] == *target && back.clusters[1] == *source) {
                 let (topics, groups) = (flow.topics.clone(), flow.groups.clone());
-                let back = Flow { topics, groups, ..file.flow(&flow.target, &flow.source)? };
+                let back = Flow { topics, groups, ..file.flow(target, source)? };
                 mirrors.push(Self::new(back, false, environment)?);
             }
         }
@@ -100,6 +102,9 @@ impl Mirror {
     }
 
     fn new(flow: Flow, is_enabled: bool, environment: &Environment) -> Result<Arc<Self>, Error> {
+        // Other aliases only rename MirrorMaker's copies, and would be the same for both directions.
+        let [source, target] = flow.clusters.clone();
+        let flow = Flow { source, target, ..flow };
         Ok(Arc::new(Self {
             settings: Settings::new(&flow, is_enabled)?,
             source: Site::new(&flow, Side::Source, environment)?,

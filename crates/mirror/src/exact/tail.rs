@@ -115,6 +115,9 @@ impl Mirror {
             ("retention.bytes", "-1"),
         ];
         let configs = kept.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+        for site in [&self.source, &self.target] {
+            self.copy_denials(site, topic.name(), &name).await?;
+        }
         self.create(
             NewTopic { name: name.clone(), configs, ..self.shaped_like(topic, &surveys.target) },
             &state,

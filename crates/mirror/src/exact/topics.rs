@@ -161,6 +161,9 @@ impl Mirror {
             configs: self.configs_for_copy(source).await?,
             ..self.shaped_like(source, &surveys.target)
         };
+        if !validate_only {
+            self.copy_denials(&self.source, source.name(), source.name()).await?;
+        }
         self.create(topic, &state, validate_only).await
     }
 

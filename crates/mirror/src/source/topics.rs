@@ -97,6 +97,11 @@ impl Topics {
             ..NewTopic::new(self.flow.remote_topic(topic))
         };
         let failed = self.cannot(&format!("create {}", new.name), Side::Target);
+        let is_tiered = new.configs.get("remote.storage.enable").is_some_and(|value| value == "true");
+        let advice = |refusal: &Refusal| match is_tiered && refusal.code == ErrorCode::INVALID_CONFIG {
+            true => "; if that cluster has no tiered storage, add remote.* to config.properties.exclude",
+            false => "",
+        };
         let refusal = self
             .target
             .create_topics(&[new], validate_only)
@@ -106,7 +111,7 @@ impl Topics {
             .and_then(|it| it.1.err());
         Ok(refusal
             .filter(|it| it.code != ErrorCode::TOPIC_ALREADY_EXISTS)
-            .map(|it| format!("{failed}: {it}")))
+            .map(|it| format!("{failed}: {it}{}", advice(&it))))
     }
 
     async fn grow_topic(

@@ -135,6 +135,37 @@ async fn acls_are_copied_and_a_lost_right_is_no_deletion() {
 }
 
 #[tokio::test]
+async fn a_copy_and_a_saved_tail_have_their_denials_from_the_start() {
+    let secured = [
+        ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+        ("allow.everyone.if.no.acl.found", "true"),
+    ];
+    let (mut a, b) = (Site::start(1, &secured), Site::start(1, &secured));
+    let everything = (AclResourceType::Topic, PatternType::Literal, "*");
+    let open = Acl::new(Permission::Allow, Principal::user("*"), "*", AclOperation::All, everything);
+    let denial = acl("intern", AclOperation::Read, Permission::Deny);
+    b.admin.create_acls(std::slice::from_ref(&open)).await.unwrap();
+    a.admin.create_acls(&[open, denial]).await.unwrap();
+    a.create("t", &[], "a").await;
+    let denied = async |site: &Site| {
+        let filter = AclFilter { permission: Some(Permission::Deny), ..AclFilter::default() };
+        site.admin.describe_acls(&filter).await.unwrap().len()
+    };
+    let rarely = [("sync.topic.acls.interval.seconds", "86400")];
+    until(1, async || denied(&a).await).await;
+    mirroring(mirrors(&a, &b, &rarely), until_same(&a, &b, "t")).await;
+    until(1, async || denied(&b).await).await;
+    a.write("t", "only here").await.unwrap();
+    a.cluster.stop_node(1).unwrap();
+    forward(&a, &b).promote(klamm_mirror::exact::Promotion { reverse: true, ..FORCED }).await.unwrap();
+    a.cluster.start_nodes().unwrap();
+    mirroring(mirrors(&a, &b, &rarely), until_same(&b, &a, "t")).await;
+    let tail = a.topics().await.into_iter().find(|name| name.starts_with("t.diverged.")).unwrap();
+    let of_tail = AclFilter { resource_name: Some(tail), ..AclFilter::default() };
+    until(1, async || a.admin.describe_acls(&of_tail).await.unwrap().len()).await;
+}
+
+#[tokio::test]
 async fn a_copy_with_a_wide_gap_is_copied_on_but_cannot_be_fenced() {
     let (a, b) = Site::pair();
     let state = format!("copy,1,{},elsewhere,C", Uuid::from_u128(9));

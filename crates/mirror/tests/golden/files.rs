@@ -73,3 +73,41 @@ async fn a_file_that_cannot_work_starts_nothing() {
         assert!(error.contains(problem), "{line}: {error}");
     }
 }
+
+#[test]
+fn a_meaningless_setting_of_a_flow_is_named_with_advice() {
+    let used =
+        "A->B.topics=a A->B.producer.override.acks=1 A->B.transforms.x.type=y A->B.use.defaults.from=source";
+    let file =
+        file(&format!("{used} A->B.topics.blacklist=salaries A->B.topcs=a groups.blacklist=g")).unwrap();
+    let advised: Vec<_> = file.ignored_settings().into_iter().map(|it| (it, file.advice_on(it))).collect();
+    let expected = [
+        ("A->B.topcs", "check its spelling"),
+        ("A->B.topics.blacklist", "since Kafka 4.0 its name is A->B.topics.exclude"),
+        ("groups.blacklist", "since Kafka 4.0 its name is groups.exclude"),
+    ];
+    assert_eq!(advised, expected.map(|(name, advice)| (name, advice.to_owned())));
+}
+
+#[test]
+fn a_comment_behind_a_disabled_flow_stops_no_other() {
+    let mut settings = file("").unwrap().settings().clone();
+    settings.insert("B->A.enabled".to_owned(), "false # passive".to_owned());
+    assert_eq!(MirrorFile::new(settings).unwrap().flows().unwrap().len(), 1);
+}
+
+#[tokio::test]
+async fn aliases_name_the_copies_and_not_the_clusters_of_the_file() {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let silent = format!("A.bootstrap.servers={0} B.bootstrap.servers={0}", listener.local_addr().unwrap());
+    for (aliases, copy) in [
+        ("source.cluster.alias=east target.cluster.alias=west", "east.orders"),
+        ("source.cluster.alias= target.cluster.alias= replication.policy.separator=", "orders"),
+    ] {
+        let file = file(&format!("{silent} {aliases}")).unwrap();
+        assert_eq!(file.flows().unwrap()[0].remote_topic("orders"), copy);
+        assert_eq!(Node::start(&file, &[], None).await.unwrap().waiting().len(), 2, "{aliases}");
+        let exact = klamm_mirror::exact::Mirror::of_file(&file, &Default::default()).unwrap();
+        assert_eq!(exact.iter().map(|it| it.flow().to_string()).collect::<Vec<_>>(), ["A->B", "B->A"]);
+    }
+}
