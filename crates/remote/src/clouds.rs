@@ -9,8 +9,8 @@ use klamm_config::RemoteConfig;
 use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::azure::{AzureConfigKey, MicrosoftAzure, MicrosoftAzureBuilder};
 use object_store::client::{HttpClient, HttpConnector};
-use object_store::gcp::{GoogleCloudStorage, GoogleCloudStorageBuilder};
-use object_store::{ClientOptions, RetryConfig};
+use object_store::gcp::{GoogleCloudStorage, GoogleCloudStorageBuilder, GoogleConfigKey};
+use object_store::{ClientConfigKey, ClientOptions, RetryConfig};
 
 use crate::{OpenError, required};
 
@@ -19,7 +19,7 @@ use crate::{OpenError, required};
 const RETRIES_MAX: u32 = 3;
 
 pub(crate) fn s3(config: &RemoteConfig) -> Result<AmazonS3, OpenError> {
-    use AmazonS3ConfigKey::{AccessKeyId, Region, S3Endpoint, SecretAccessKey};
+    use AmazonS3ConfigKey::{AccessKeyId, Region, S3Endpoint, SecretAccessKey, WebIdentityTokenFile};
     let mut builder = if config.credentials_from_environment {
         AmazonS3Builder::from_env()
     } else {
@@ -34,7 +34,12 @@ pub(crate) fn s3(config: &RemoteConfig) -> Result<AmazonS3, OpenError> {
     for (key, value) in options(config, settings)? {
         builder = builder.with_config(key, value);
     }
-    check_credentials(config, builder.get_config_value(&SecretAccessKey).is_some())?;
+    let has = |key| builder.get_config_value(&key).is_some();
+    check_credentials(config, has(SecretAccessKey))?;
+    let profile = std::env::var("AWS_PROFILE").ok();
+    check_profile(profile.as_deref(), has(SecretAccessKey) || has(WebIdentityTokenFile))?;
+    // Not every compatible service has the bulk request.
+    let builder = builder.with_disable_bulk_delete(true).with_allow_http(true);
     let builder = builder.with_bucket_name(bucket(config)?).with_retry(retry(config));
     builder.with_http_connector(Client::new(config)?).build().map_err(|error| failed("S3", error))
 }
@@ -59,7 +64,8 @@ pub(crate) fn azure(config: &RemoteConfig) -> Result<MicrosoftAzure, OpenError> 
         config,
         has(AccessKey) || has(SasKey) || has(ClientId) && has(ClientSecret) && has(AuthorityId),
     )?;
-    let builder = builder.with_container_name(bucket(config)?).with_retry(retry(config));
+    let builder =
+        builder.with_allow_http(true).with_container_name(bucket(config)?).with_retry(retry(config));
     builder.with_http_connector(Client::new(config)?).build().map_err(|error| failed("Azure", error))
 }
 
@@ -72,6 +78,7 @@ pub(crate) fn gcs(config: &RemoteConfig) -> Result<GoogleCloudStorage, OpenError
     if let Some(endpoint) = endpoint(config)? {
         builder = builder.with_base_url(endpoint);
     }
+    let builder = builder.with_config(GoogleConfigKey::Client(ClientConfigKey::AllowHttp), "true");
     let builder = builder.with_bucket_name(bucket(config)?).with_retry(retry(config));
     builder.with_http_connector(Client::new(config)?).build().map_err(|error| failed("GCS", error))
 }
@@ -105,8 +112,19 @@ fn check_credentials(config: &RemoteConfig, are_given: bool) -> Result<(), OpenE
     Err(failed("no credentials", advice))
 }
 
+/// The client reads no profiles. It would go on to the machine's role, which may be another identity.
+fn check_profile(profile: Option<&str>, has_credentials: bool) -> Result<(), OpenError> {
+    if has_credentials || profile.is_none_or(str::is_empty) {
+        return Ok(());
+    }
+    let advice =
+        "profiles are not read; set klamm.remote.credentials.file, or unset it to use the machine's role";
+    Err(failed("AWS_PROFILE", advice))
+}
+
 /// Returns the options in the credentials file, then those among the settings. Of a file with several
-/// `[profiles]`, `default` counts. Errors never quote the file.
+/// `[profiles]`, `default` counts. Unknown names are passed over, as AWS's libraries do. Errors never quote the
+/// file.
 fn options<'c, K: FromStr>(
     config: &RemoteConfig,
     settings: impl IntoIterator<Item = (K, Option<&'c str>)>,
@@ -117,15 +135,10 @@ fn options<'c, K: FromStr>(
             if line.starts_with('[') {
                 counts = line == "[default]";
             } else if counts && !line.is_empty() && !line.starts_with(['#', ';']) {
-                let option = line.split_once('=').and_then(|(name, value)| {
-                    Some((
-                        name.trim().to_lowercase().parse().ok()?,
-                        value.trim().trim_matches('"').to_owned(),
-                    ))
-                });
-                let unknown =
-                    || failed(path, format!("line {number} is not name=value with a name of this store"));
-                options.push(option.ok_or_else(unknown)?);
+                let malformed = || failed(path, format!("line {number} is not name=value"));
+                let (name, value) = line.split_once('=').ok_or_else(malformed)?;
+                let name = name.trim().to_lowercase().replace("aws_security_token", "aws_session_token");
+                options.extend(name.parse().ok().map(|key| (key, value.trim().trim_matches('"').to_owned())));
             }
         }
     }
@@ -151,27 +164,64 @@ fn retry(config: &RemoteConfig) -> RetryConfig {
     RetryConfig { max_retries: RETRIES_MAX as usize, retry_timeout, ..RetryConfig::default() }
 }
 
-/// An HTTP client with Klamm's TLS provider and trusted authorities.
+/// Makes HTTP clients with Klamm's TLS provider and trusted authorities.
 #[derive(Debug)]
-struct Client(reqwest::Client);
+struct Client {
+    timeout: Duration,
+    authorities: Vec<reqwest::Certificate>,
+}
 
 impl Client {
     fn new(config: &RemoteConfig) -> Result<Self, OpenError> {
-        let mut builder = klamm_http::client_builder().timeout(timeout(config));
+        let mut authorities = Vec::new();
         if let Some(path) = &config.ca_file {
-            let authorities =
-                reqwest::Certificate::from_pem_bundle(read(path)?.as_bytes()).unwrap_or_default();
+            authorities = reqwest::Certificate::from_pem_bundle(read(path)?.as_bytes()).unwrap_or_default();
             if authorities.is_empty() {
                 return Err(failed(path, "the file has no certificate in PEM format"));
             }
-            builder = builder.tls_certs_merge(authorities);
         }
-        builder.build().map(Self).map_err(|error| failed("cannot make an HTTP client", error))
+        Ok(Self { timeout: timeout(config), authorities })
     }
 }
 
 impl HttpConnector for Client {
-    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(self.0.clone()))
+    /// The options keep an identity token off plain HTTP, and the wait for a metadata service short.
+    fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
+        let option = |key| options.get_config_value(&key).unwrap_or_default();
+        let mut builder = klamm_http::client_builder()
+            .timeout(self.timeout)
+            .tls_certs_merge(self.authorities.clone())
+            .https_only(option(ClientConfigKey::AllowHttp) == "false");
+        if let Some(Ok(seconds)) = option(ClientConfigKey::ConnectTimeout).strip_suffix('s').map(str::parse) {
+            builder = builder.connect_timeout(Duration::from_secs(seconds));
+        }
+        let failed =
+            |error: reqwest::Error| object_store::Error::Generic { store: "HTTP", source: error.into() };
+        builder.build().map(HttpClient::new).map_err(failed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_profile_that_would_be_passed_over_is_refused() {
+        assert!(check_profile(Some("tiering"), false).unwrap_err().to_string().contains("AWS_PROFILE"));
+        for (profile, has_credentials) in [(Some("tiering"), true), (Some(""), false), (None, false)] {
+            assert!(check_profile(profile, has_credentials).is_ok(), "{profile:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_client_for_tokens_refuses_plain_http() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        listener.set_nonblocking(true).unwrap();
+        let client = Client { timeout: Duration::from_secs(1), authorities: Vec::new() };
+        let client = client.connect(&ClientOptions::new().with_allow_http(false)).unwrap();
+        let mut request = object_store::client::HttpRequest::new(Vec::<u8>::new().into());
+        *request.uri_mut() = format!("http://{}", listener.local_addr().unwrap()).parse().unwrap();
+        assert!(client.execute(request).await.is_err());
+        assert!(listener.accept().is_err(), "nobody has connected");
     }
 }

@@ -69,7 +69,10 @@ async fn a_folder_is_removed_with_half_written_files_and_without_its_namesakes()
 #[tokio::test]
 async fn credentials_come_from_a_file_and_stay_out_of_errors() {
     let profiles = "\u{feff}[default]\r\naws_access_key_id = mine\r\nAWS_SECRET_ACCESS_KEY=hidden\r\n\r\n[other]\r\naws_access_key_id=theirs\r\n";
-    let files: [(_, Vec<u8>, _); 3] = [
+    let of_tools = "[default]\noutput = json\naws_access_key_id=a\naws_secret_access_key=hidden\n\
+        aws_security_token=mine\naws_session_expiration=2030-01-01T00:00:00Z\n";
+    let files: [(_, Vec<u8>, _); 4] = [
+        ("s3", of_tools.into(), "x-amz-security-token: mine"),
         ("s3", profiles.into(), "Credential=mine/"),
         ("s3", profiles.encode_utf16().flat_map(u16::to_le_bytes).collect(), "Credential=mine/"),
         ("azure", "account_name=mine\nsas_token=sv=1&sig=hidden".into(), "sig=hidden"),
@@ -89,6 +92,33 @@ async fn credentials_come_from_a_file_and_stay_out_of_errors() {
         assert!(error.starts_with(&format!("cannot read key in bucket b at {url}: ")), "{error}");
         assert!(error.contains("403") && !error.contains("hidden"), "{error}");
     }
+}
+
+#[tokio::test]
+async fn objects_are_removed_without_the_bulk_request() {
+    const LISTING: &str = "<ListBucketResult><Contents><Key>c/x</Key><Size>1</Size>\
+        <LastModified>1970-01-01T00:00:00Z</LastModified></Contents></ListBucketResult>";
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let server = std::thread::spawn(move || {
+        [LISTING, ""].map(|body| {
+            let (mut socket, _) = listener.accept().unwrap();
+            let (head, length) = (read_head(&socket), body.len());
+            write!(socket, "HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{body}")
+                .unwrap();
+            head
+        })
+    });
+    let settings = [
+        ("store", "s3"),
+        ("bucket", "b"),
+        ("endpoint", &url),
+        ("access.key.id", "a"),
+        ("secret.access.key", "s"),
+    ];
+    open(&settings).unwrap().remove_folder("c").await.unwrap();
+    let [_, removal] = server.join().unwrap();
+    assert!(removal.starts_with("DELETE /b/c/x "), "{removal}");
 }
 
 /// A segment is many objects. If one lost request failed its copy, large segments would hardly ever arrive.
