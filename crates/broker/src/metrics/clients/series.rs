@@ -92,8 +92,10 @@ mod tests {
             ..Default::default()
         };
         let gauge = Some(Numbers { points: values.iter().map(point).collect(), ..Default::default() });
-        let scopes =
-            vec![ScopeMetrics { metrics: vec![Metric { name: name.into(), gauge, ..Default::default() }] }];
+        let scopes = vec![ScopeMetrics {
+            scope: None,
+            metrics: vec![Metric { name: name.into(), gauge, ..Default::default() }],
+        }];
         MetricsData { resources: vec![ResourceMetrics { scopes, ..Default::default() }] }.encode_to_vec()
     }
 

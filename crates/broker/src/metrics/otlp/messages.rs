@@ -32,6 +32,17 @@ messages! {
     Resource {
         1 (message, repeated) attributes: [Vec<KeyValue>],
     }
+    Scope {
+        1 (string) name: [String],
+    }
+    // The answer to an export of metrics or of traces.
+    ExportResponse {
+        1 (message, optional) partial_success: [Option<PartialSuccess>],
+    }
+    PartialSuccess {
+        1 (int64) rejected: [i64],
+        2 (string) message: [String],
+    }
 
     MetricsData {
         1 (message, repeated) resources: [Vec<ResourceMetrics>],
@@ -41,11 +52,13 @@ messages! {
         2 (message, repeated) scopes: [Vec<ScopeMetrics>],
     }
     ScopeMetrics {
+        1 (message, optional) scope: [Option<Scope>],
         2 (message, repeated) metrics: [Vec<Metric>],
     }
     Metric {
         1 (string) name: [String],
         2 (string) description: [String],
+        3 (string) unit: [String],
         5 (message, optional) gauge: [Option<Numbers>],
         7 (message, optional) sum: [Option<Numbers>],
         9 (message, optional) histogram: [Option<Histogram>],
@@ -85,6 +98,7 @@ messages! {
         2 (message, repeated) scopes: [Vec<ScopeSpans>],
     }
     ScopeSpans {
+        1 (message, optional) scope: [Option<Scope>],
         2 (message, repeated) spans: [Vec<Span>],
     }
     Span {

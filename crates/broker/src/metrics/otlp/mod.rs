@@ -11,7 +11,8 @@ use std::sync::{Arc, Weak};
 use prost::Message;
 
 use self::messages::{
-    KeyValue, MetricsData, Resource, ResourceMetrics, ResourceSpans, ScopeMetrics, ScopeSpans, TracesData,
+    ExportResponse, KeyValue, MetricsData, Resource, ResourceMetrics, ResourceSpans, Scope, ScopeMetrics,
+    ScopeSpans, TracesData,
 };
 pub(super) use self::points::Points;
 pub use self::spans::Sampling;
@@ -45,7 +46,7 @@ impl Telemetry {
         let now_ms = metrics.node().environment().clock.now_ms();
         let mut page = Page::with_points(Points::new(metrics.started_ms, now_ms));
         scrape::write(&mut page, &metrics);
-        let scopes = vec![ScopeMetrics { metrics: page.into_points()?.finish() }];
+        let scopes = vec![ScopeMetrics { scope: scope(), metrics: page.into_points()?.finish() }];
         let resources = vec![ResourceMetrics { resource: self.resource.clone(), scopes }];
         Some(MetricsData { resources }.encode_to_vec())
     }
@@ -53,10 +54,22 @@ impl Telemetry {
     /// Takes the spans that have ended as an `ExportTraceServiceRequest`; `None` if there are none.
     pub fn take_spans(&self) -> Option<Vec<u8>> {
         let spans = Some(self.spans.as_ref()?.take()).filter(|spans| !spans.is_empty())?;
-        let resources =
-            vec![ResourceSpans { resource: self.resource.clone(), scopes: vec![ScopeSpans { spans }] }];
+        let resources = vec![ResourceSpans {
+            resource: self.resource.clone(),
+            scopes: vec![ScopeSpans { scope: scope(), spans }],
+        }];
         Some(TracesData { resources }.encode_to_vec())
     }
+
+    /// Says what a collector's answer to an export rejects; `None` if it took everything.
+    pub fn rejection(answer: &[u8]) -> Option<String> {
+        let partial = ExportResponse::decode(answer).ok()?.partial_success.filter(|it| it.rejected > 0)?;
+        Some(format!("the collector rejects {} points or spans: {:?}", partial.rejected, partial.message))
+    }
+}
+
+fn scope() -> Option<Scope> {
+    Some(Scope { name: "klamm".to_owned() })
 }
 
 fn nanoseconds(milliseconds: i64) -> u64 {

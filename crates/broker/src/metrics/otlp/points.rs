@@ -24,6 +24,12 @@ impl Points {
 
     pub(in crate::metrics) fn family(&mut self, name: &str, kind: Kind, help: &str) {
         let mut metric = Metric { name: name.to_owned(), description: help.to_owned(), ..Metric::default() };
+        // Only a unit that the name has already: a receiver for Prometheus would append another to the name.
+        metric.unit = match name.trim_end_matches("_total").rsplit('_').next() {
+            Some("bytes") => "By".to_owned(),
+            Some("seconds") => "s".to_owned(),
+            _ => String::new(),
+        };
         let temporality = TEMPORALITY_CUMULATIVE;
         match kind {
             Kind::Gauge => metric.gauge = Some(Numbers::default()),
