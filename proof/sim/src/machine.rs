@@ -61,6 +61,7 @@ pub(crate) struct Machine {
 impl Machine {
     /// Begins a process; returns what comes to the node in it, or why it does not start.
     pub(crate) fn start(&mut self) -> impl Future<Output = Result<Server, String>> + use<> {
+        self.plants.before_start(&self.disk);
         let process = Process::begin(self.schedule.clone());
         self.process = process.clone();
         let (loaded, environment, store) = (self.loaded(), self.environment(), self.store.clone());

@@ -369,7 +369,7 @@ pub(crate) fn machine(seed: u64, node: usize, workload: &Workload, plants: &Plan
         schedule: Dice::new(seed, &format!("schedule {node}")),
         settings,
         listen: (layout.shape == Shape::One).then(|| broker_address(node)),
-        store: store.clone().map(|store| Arc::new(store) as _),
+        store: store.as_ref().map(|store| plants.store_of(node, store)),
         is_crowded: Dice::new(seed, "crowded").percent(33),
         process: Arc::default(),
         dice,

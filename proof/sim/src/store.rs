@@ -41,6 +41,11 @@ impl Store {
         Self { objects: Arc::default(), is_healed: Arc::default(), seed, dice, plants, trace }
     }
 
+    /// Returns another store, without objects, that fails and heals with this one.
+    pub(crate) fn empty_twin(&self) -> Self {
+        Self { objects: Arc::default(), ..self.clone() }
+    }
+
     /// No request fails from now on.
     pub(crate) fn heal(&self) {
         self.is_healed.store(true, Ordering::Relaxed);

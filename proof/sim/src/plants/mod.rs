@@ -7,6 +7,7 @@
 mod clients;
 mod disk;
 mod groups;
+mod identity;
 mod mirrors;
 mod rewrite;
 mod store;

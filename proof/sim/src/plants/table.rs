@@ -170,6 +170,12 @@ plants! {
         "an object of a deleted segment stays in the store";
     RemoteAbortForgotten, "remote-abort-forgotten", TieredTransactions, One, Mixed,
         "a fetch from the store misses an aborted transaction";
+    OtherStoreTrusted, "other-store-trusted", Tiered, Three, Failover,
+        "a broker with a store of its own takes it for the cluster's, and evicts";
+    LogStartGuessed, "log-start-guessed", Tiered, One, Power,
+        "a start takes the first local segment for the log start";
+    AnswerChanged, "answer-changed", Mirrors, One, Mixed,
+        "an answer to a consumer gets intact batches of another history on its way";
 }
 
 impl Plant {

@@ -147,6 +147,7 @@ impl Plants {
         if !call.is_from_node {
             self.on_response_to_client(call, body);
         }
+        self.on_answer_under_way(call, body);
         if call.key == ApiKey::SyncGroup && self.is(Plant::TwoOwners) {
             self.give_first_assignment(call, body);
         }
