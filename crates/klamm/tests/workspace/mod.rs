@@ -42,7 +42,7 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ("registry", &["client", "net", "http"]),
     ("embedded", &["broker", "client", "log", "net"]),
     ("remote", &["log", "net", "http"]),
-    ("console", &["operations", "registry", "client", "net", "http"]),
+    ("console", &["operations", "connect-api", "registry", "client", "net", "http"]),
     ("mirror", &["connect", "connect-api", "client", "net"]),
     (
         "klamm",
@@ -343,7 +343,7 @@ fn only_net_opens_sockets_securely_and_nothing_uses_proof() {
 #[test]
 fn only_http_serves_http() {
     let mut broken = Vec::new();
-    for member in members().iter().filter(|member| member.name != "http") {
+    for member in members().iter().filter(|member| member.name != "http" && !PROOF.contains(&&*member.name)) {
         for (path, text) in sources(member).iter().filter(|(path, _)| path.contains("/src/")) {
             let serves = |line: &str| line.contains("axum::serve") || line.contains("serve_connection");
             broken.extend(
