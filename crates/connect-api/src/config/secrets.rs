@@ -30,6 +30,10 @@ const SECRET_WORDS: &[&str] = &[
 /// hold one.
 pub fn is_secret(name: &str, value: &str) -> bool {
     let (name, value) = (name.to_lowercase(), value.to_lowercase());
+    // Switches have such names too, and hiding their values would garble messages.
+    if matches!(value.trim(), "true" | "false") {
+        return false;
+    }
     SECRET_WORDS.iter().any(|word| name.contains(word))
         || name.ends_with("key")
         || ["password=", "pwd=", "key=", "secret=", "token="].iter().any(|part| value.contains(part))
@@ -93,6 +97,7 @@ mod tests {
         let secrets =
             Secrets::of(&settings.map(|(name, value)| (name.into(), value.into())).into(), |_| false);
         assert_eq!(Vec::from_iter(secrets.shown().values()), ["Simple", HIDDEN, HIDDEN]);
+        assert!(!is_secret("errors.deadletterqueue.context.headers.enable", "true"));
         assert_eq!(secrets.redact("refused: e, 2crumbs"), "refused: [hidden], 2[hidden]");
     }
 
