@@ -80,4 +80,4 @@ class Sinks(Case):
         update = 'k|{"n":2,"gone":null,"body":"__debezium_unavailable_value"}'
         self.broker.produce("kept", 'k|{"n":1,"gone":1,"body":"large"}', update)
         self.worker.put("kept", sink, {"topics": "kept"})
-        becomes(lambda: redis.ask("HGETALL kept:k"), ["n", "2", "body", "large"])
+        becomes(lambda: redis.ask("HMGET kept:k n gone body"), ["2", "", "large"])

@@ -139,7 +139,7 @@ mod tests {
     fn retry_after_has_seconds_or_a_date() {
         let wait = |text: &str| retry_after(&HeaderMap::from_iter([(RETRY_AFTER, text.parse().unwrap())]));
         assert_eq!(wait("30"), Some(Duration::from_secs(30)));
-        assert!(wait("Fri, 31 Dec 2999 23:59:59 GMT").is_some());
+        assert!(wait("Tue, 31 Dec 2999 23:59:59 GMT").is_some());
         assert_eq!(["Fri, 31 Dec 1999 23:59:59 GMT", "-1", "soon"].map(wait), [None; 3]);
     }
 }
