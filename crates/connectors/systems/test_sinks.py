@@ -2,7 +2,7 @@
 
 from case import Case, dead_letters
 from cluster import SCHEMALESS
-from servers import PASSWORD, MariaDb, Postgres, Redis, becomes
+from servers import PASSWORD, MariaDb, Postgres, Redis, becomes, scratch, until
 
 UPSERT = {"connector.class": "sql-sink", "insert.mode": "upsert", "pk.mode": "record_key", "pk.fields": "id"}
 
@@ -65,6 +65,21 @@ class Sinks(Case):
         self.worker.reset_offsets("blanks")
         self.broker.produce("blanks", 'a|{"id":"a","n":3}')
         self.worker.shows("blanks", "has no primary or unique key of (id, n)")
+
+    def test_the_object_sink_halts_at_a_topic_that_was_made_again_until_it_is_reset(self) -> None:
+        lake = scratch()
+        self.broker.produce("anew", "a|1", "a|2")
+        sink = {"connector.class": "object-sink", "topics": "anew", "store.url": str(lake), "flush.size": 1}
+        self.worker.put("anew", SCHEMALESS, sink)
+        becomes(lambda: len(list(lake.glob("anew/*"))), 2)
+        self.worker.rest("PUT", "/anew/stop")
+        self.worker.shows("anew", "[]")
+        self.broker.tool("topic", "delete", "anew")
+        until(lambda: self.broker.produce("anew", "a|3") is None)
+        self.worker.rest("PUT", "/anew/resume")
+        self.worker.shows("anew", "it was made again")
+        self.worker.reset_offsets("anew")
+        becomes(lambda: sorted(path.read_text() for path in lake.glob("anew/*")), ["1\n", "2\n", "3\n"])
 
     def test_redis_reports_a_key_of_another_type_and_keeps_unchanged_values(self) -> None:
         redis = Redis()

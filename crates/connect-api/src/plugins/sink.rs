@@ -31,6 +31,7 @@ pub trait SinkFactory: Send + Sync {
         config: &'a Settings,
         offsets: &'a BTreeMap<TopicPartition, Option<i64>>,
     ) -> Later<'a, Result<bool, Error>>;
+    fn reset_offsets<'a>(&'a self, config: &'a Settings) -> Later<'a, Result<(), Error>>;
 }
 
 /// A running task.
@@ -81,6 +82,10 @@ impl<C: SinkConnector> SinkFactory for Factory<C> {
         offsets: &'a BTreeMap<TopicPartition, Option<i64>>,
     ) -> Later<'a, Result<bool, Error>> {
         Box::pin(C::alter_offsets(config, offsets))
+    }
+
+    fn reset_offsets<'a>(&'a self, config: &'a Settings) -> Later<'a, Result<(), Error>> {
+        Box::pin(C::reset_offsets(config))
     }
 }
 

@@ -54,6 +54,12 @@ pub trait SinkConnector: Sized + Send + Sync + 'static {
     ) -> impl Future<Output = Result<bool, Error>> + Send {
         async { Ok(false) }
     }
+
+    /// Forgets all offsets that the sink keeps itself. A reset calls it before `alter_offsets`, which gets only
+    /// the partitions that the consumer group knows.
+    fn reset_offsets(_config: &Settings) -> impl Future<Output = Result<(), Error>> + Send {
+        async { Ok(()) }
+    }
 }
 
 /// A task of a sink connector.

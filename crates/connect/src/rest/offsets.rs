@@ -188,6 +188,9 @@ impl Connector<'_> {
         if changes.values().flatten().any(|offset| *offset < 0) {
             return Err(Refusal::new(500, format!("Failed to modify offsets for sink connector {name}")));
         }
+        if is_reset {
+            factory.reset_offsets(self.config.settings()).await?;
+        }
         let is_confirmed = factory.alter_offsets(self.config.settings(), &changes).await?;
         let (admin, group) = self.group()?;
         if is_reset {

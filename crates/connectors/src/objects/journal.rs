@@ -48,7 +48,23 @@ impl Journal {
         connector: &str,
         partition: &TopicPartition,
     ) -> Result<Self, Error> {
-        let folder = Path::from_iter(["_journal", connector, &partition.to_string()]);
+        Self::open(store, Path::from_iter(["_journal", connector, &partition.to_string()])).await
+    }
+
+    /// Leaves the positions of all of a connector's partitions to its consumer group, also those of deleted topics.
+    pub(super) async fn reset_all(store: &Arc<dyn ObjectStore>, connector: &str) -> Result<(), Error> {
+        let parent = Path::from_iter(["_journal", connector]);
+        let listed =
+            store.list_with_delimiter(Some(&parent)).await.context(format!("could not list {parent}"))?;
+        for folder in listed.common_prefixes {
+            if folder.extension() != Some("schema") {
+                Self::open(store, folder).await?.commit(None, Vec::new()).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn open(store: &Arc<dyn ObjectStore>, folder: Path) -> Result<Self, Error> {
         let mut journal =
             Self { store: Arc::clone(store), folder, number: 0, newest: Commit::default(), topic_id: None };
         journal.load().await.context(format!("could not recover {} in the object store", journal.folder))?;

@@ -96,6 +96,12 @@ impl SinkConnector for ObjectSink {
         }
         Ok(true)
     }
+
+    async fn reset_offsets(settings: &Settings) -> Result<(), Error> {
+        let config = Config::new(Self::config(), settings.clone())?;
+        let (store, connector) = (Location::new(&config)?.open().await?, config.get::<String>("name")?);
+        Journal::reset_all(&store, &connector).await
+    }
 }
 
 pub(crate) struct ObjectTask {

@@ -68,10 +68,10 @@ impl Schemas {
                 *shape = merged;
                 return Ok(());
             }
-            if let Some(field) = known.first_widened(&merged) {
+            if let Some(field) = known.first_widened(&merged).filter(|_| *number > 0) {
                 let message = format!(
-                    "{topic}{field} is an integer in earlier files and a double from now on. A reader that takes the types \
-                     of the first file drops the fractions, so have it merge the schemas of all files"
+                    "{topic}{field} had only integers or nulls in earlier files, and has another type from now on. A reader \
+                     that takes the types of the first file changes its values, so have it merge the schemas of all files"
                 );
                 self.context.warnings().set(&format!("{topic}{field}"), &message);
             }

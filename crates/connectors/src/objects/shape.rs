@@ -75,10 +75,15 @@ impl Shape {
         }
     }
 
-    /// Returns the path of a field that is an integer here and a double in `merged`, a merge of this shape.
+    /// Returns the path of a field that is stored with another type in `merged`, a merge of this shape.
     pub(super) fn first_widened(&self, merged: &Self) -> Option<String> {
         match (self, merged) {
             (Self::Scalar(Kind::Int64), Self::Scalar(Kind::Float64)) => Some(String::new()),
+            (
+                Self::Unknown,
+                Self::Unknown | Self::Scalar(Kind::Text | Kind::Numeric | Kind::Json | Kind::Uuid),
+            ) => None,
+            (Self::Unknown, _) => Some(String::new()),
             (Self::List(ours), Self::List(theirs)) => ours.first_widened(theirs),
             (Self::Struct(ours), Self::Struct(theirs)) => {
                 ours.iter().zip(theirs).find_map(|((name, ours), (_, theirs))| {

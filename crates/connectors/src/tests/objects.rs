@@ -124,7 +124,7 @@ async fn a_journal_adopts_its_first_topic_and_halts_at_another_until_it_is_reset
 
     let settings =
         config(ObjectSink::config(), &format!("name=test & store.url={}", folder.path().display()));
-    ObjectSink::alter_offsets(settings.settings(), &[(partition, None)].into()).await.unwrap();
+    ObjectSink::reset_offsets(settings.settings()).await.unwrap();
     open_topic(folder.path(), "second").await.unwrap();
 }
 
@@ -156,12 +156,14 @@ async fn files_keep_the_fields_and_types_of_earlier_tasks_or_the_status_says_oth
     let steps = [
         (j!({ "ä": 0.5, "ö": { "n": [1] } }), j!({ "_": 0.5, "__": { "n": [1] } }), ""),
         (j!({ "ä": 10 }), j!({ "_": 10.0, "__": null }), ""),
-        (j!({ "ö": { "n": [0.5] } }), j!({ "_": null, "__": { "n": [0.5] } }), "t.ö.n is an integer"),
+        (j!({ "ö": { "n": [0.5] } }), j!({ "_": null, "__": { "n": [0.5] } }), "t.ö.n had only integers"),
         (
             j!({ "ä": 9_007_199_254_740_993_i64 }),
             j!({ "_": 9_007_199_254_740_993_i64 }),
             "a file of t has other types",
         ),
+        (j!({ "x": null }), j!({ "_": null, "__": null, "x": null }), ""),
+        (j!({ "x": 1 }), j!({ "_": null, "__": null, "x": 1 }), "t.x had only integers or nulls"),
     ];
     for ((value, stored, warning), offset) in steps.into_iter().zip(0..) {
         let context = SinkTaskContext::detached();
