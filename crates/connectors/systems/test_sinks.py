@@ -1,5 +1,7 @@
 """Sinks against servers that are slow, lenient, or have tables and keys of their own."""
 
+import json
+
 from case import Case, dead_letters
 from cluster import SCHEMALESS
 from servers import PASSWORD, MariaDb, Postgres, Redis, becomes, scratch, until
@@ -47,6 +49,27 @@ class Sinks(Case):
         self.sink("exact", self.db.url)
         self.has_dead("exact", "123")
         becomes(lambda: self.db.sql("TABLE exact"), "7|1.50||0.1")
+
+    def test_existing_columns_keep_large_values_and_their_form(self) -> None:
+        rows = ['a|{"n":1,"body":"large"}', 'a|{"n":2,"body":"__debezium_unavailable_value"}']
+        self.db.sql("CREATE TABLE required (id text PRIMARY KEY, n int, body text NOT NULL, m money)")
+        self.broker.produce("required", *rows, 'b|{"body":"","m":0.0049}')
+        self.sink("required", self.db.url)
+        self.has_dead("required", "b")
+        becomes(lambda: self.db.sql("TABLE required"), "a|2|large|")
+        self.maria.sql("CREATE TABLE folded (id varchar(9) PRIMARY KEY, n int, body text NOT NULL)")
+        self.broker.produce("folded", *rows, 'A|{"body":""}')
+        self.sink("folded", self.maria.url)
+        self.has_dead("folded", "A")
+        becomes(lambda: self.maria.sql("SELECT * FROM folded"), "a|2|large")
+
+        self.db.sql("CREATE TABLE forms (id text PRIMARY KEY, d jsonb)")
+        parts = [{"field": "scale", "type": "int32"}, {"field": "value", "type": "bytes"}]
+        decimal = {"field": "d", "type": "struct", "name": "io.debezium.data.VariableScaleDecimal", "fields": parts}
+        value = {"schema": {"type": "struct", "fields": [decimal]}, "payload": {"d": {"scale": 2, "value": "MDk="}}}
+        self.broker.produce("forms", f"a|{json.dumps(value)}")
+        self.sink("forms", self.db.url, {"value.converter.schemas.enable": True})
+        becomes(lambda: self.db.sql("SELECT d ->> 'value' FROM forms"), "MDk=")
 
     def test_a_lenient_mariadb_changes_no_value_and_no_other_row(self) -> None:
         self.maria.sql("""CREATE TABLE users (id int PRIMARY KEY, mail varchar(5) NOT NULL UNIQUE, at datetime);

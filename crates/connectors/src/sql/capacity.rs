@@ -88,7 +88,7 @@ impl Capacity {
         let has_count = |text: &str| text.contains(|c| matches!(c, '1'..='9'));
         match (self, Clock::find(text)) {
             (Self::Integer, _) => number(&|digits| digits.scale() <= 0),
-            (Self::Scale(scale), _) => number(&|digits| digits.scale() <= scale.max(0)),
+            (Self::Scale(scale), _) => number(&|digits| digits.scale() <= scale || !has_count(text)),
             (Self::Float32, _) => number(&Digits::fits_f32),
             (Self::Float64, _) => number(&Digits::fits_f64),
             (Self::IntegerOrFloat64, _) => text.parse::<i64>().is_err() && number(&Digits::fits_f64),
@@ -133,6 +133,7 @@ mod tests {
             (Postgres, "numeric(10,2)", "E'1.2500'", "E'0.0049'"),
             (Postgres, "numeric(10)", "E'0'", "E'1e-1'"),
             (Postgres, "numeric(10,2)[]", r#"E'{"1.25",NULL}'"#, r#"E'{NULL,"1.25","0.001"}'"#),
+            (Postgres, "numeric(5,-2)", "E'0'", "E'1234'"),
             (Postgres, "real", "E'0.1'", "E'1234567.891'"),
             (Postgres, "double precision", "E'NaN'", "E'9007199254740993'"),
             (Postgres, "date", "E'2024-01-01T00:00:00.000000'", "E'2024-01-01T17:30:00.000000'"),

@@ -161,22 +161,29 @@ impl Dialect {
         }
     }
 
-    /// Returns the query for a table's columns: name, type, and in PostgreSQL the kind of identity. It finds none
+    /// Returns the query for a table's columns: name, type, 1 for `NOT NULL`, and PostgreSQL's kind of identity. It finds none
     /// if the table is missing.
     pub(super) fn columns_query(self, table: &TableName) -> String {
         match self {
             Self::Postgres => format!(
                 "SELECT attname::text,
-                     CASE typtype WHEN 'd' THEN format_type(typbasetype, typtypmod) ELSE format_type(atttypid, atttypmod) END,
-                     attidentity::text
+                     CASE WHEN typtype = 'd' THEN format_type(typbasetype, typtypmod)
+                         WHEN typname = 'money' THEN 'numeric(19,' || scale(0::money::numeric) || ')'
+                         ELSE format_type(atttypid, atttypmod) END,
+                     attnotnull::int::text, attidentity::text
                  FROM pg_attribute JOIN pg_type t ON t.oid = atttypid
                  WHERE attrelid = to_regclass({}) AND attnum > 0 AND NOT attisdropped",
                 self.string(&self.table(table))
             ),
             Self::MySql => {
-                format!("SELECT column_name, column_type FROM information_schema.columns WHERE {}", self.is_table(table))
+                format!(
+                    "SELECT column_name, column_type, is_nullable = 'NO' FROM information_schema.columns WHERE {}",
+                    self.is_table(table)
+                )
             }
-            Self::Sqlite => format!("SELECT name, type FROM pragma_table_info({})", self.string(&table.1)),
+            Self::Sqlite => {
+                format!("SELECT name, type, `notnull` FROM pragma_table_info({})", self.string(&table.1))
+            }
         }
     }
 
@@ -197,7 +204,11 @@ impl Dialect {
     pub(super) fn upsert(self, keys: &[String], others: &[String]) -> String {
         if self == Self::MySql {
             // Any unique key fires this clause. The sum overflows, and so fails, if it has found another row.
-            let is_same: Vec<_> = keys.iter().map(|key| format!("{key} <=> VALUES({key})")).collect();
+            // That includes one whose key only a collation takes for the same.
+            let is_same: Vec<_> = keys
+                .iter()
+                .map(|key| format!("CAST({key} AS BINARY) <=> CAST(VALUES({key}) AS BINARY)"))
+                .collect();
             let guard =
                 format!("{0} = IF({OVERFLOW} + (NOT ({1})), {0}, NULL)", keys[0], is_same.join(" AND "));
             let assignments: String =

@@ -14,8 +14,8 @@ pub(super) struct Cell {
     /// `None` for a null without a schema, which cannot create a column.
     pub(super) column_type: Option<String>,
     pub(super) is_key: bool,
-    /// A Debezium time as its number, for a table that has such times in an integer column.
-    pub(super) count: Option<i64>,
+    /// The literal of a Debezium time or decimal as the record has it, for a column that holds that form.
+    pub(super) raw: Option<String>,
     /// The value is a placeholder, and an upsert has to keep what the row has.
     pub(super) is_unchanged: bool,
 }
@@ -104,12 +104,12 @@ impl Layout {
 
     fn cell(&self, name: &str, field: Typed<'_>, is_key: bool) -> Result<Cell, Error> {
         self.dialect.check_name(name)?;
-        let cell = |field, count| Cell {
+        let cell = |field, raw| Cell {
             name: name.to_owned(),
             literal: self.dialect.literal(field),
             column_type: self.dialect.column_type(field, is_key),
             is_key,
-            count,
+            raw,
             is_unchanged: !is_key && field.is_unchanged(),
         };
         match debezium::read(field) {
@@ -117,9 +117,10 @@ impl Layout {
             Some((kind, None)) if !field.value.is_null() => {
                 Err(Error::data(format!("its field {name} is no {kind:?}")))
             }
-            Some((kind, text)) => {
-                Ok(cell(Typed { schema: Some(&kind.schema()), value: &text.into() }, field.value.as_i64()))
-            }
+            Some((kind, text)) => Ok(cell(
+                Typed { schema: Some(&kind.schema()), value: &text.into() },
+                Some(self.dialect.literal(field)),
+            )),
         }
     }
 }

@@ -114,7 +114,10 @@ impl SqlSink {
         match Change::of(record) {
             Change::Put(row) => {
                 let mut cells = self.layout.cells(record, Some(row))?;
-                cells.retain(|cell| !(self.upserts && cell.is_unchanged));
+                // NOT NULL is checked before the conflict, so there a placeholder is offered and never assigned.
+                let is_required =
+                    |cell: &Cell| self.tables.get(&table).is_some_and(|known| known.requires(cell));
+                cells.retain(|cell| !(self.upserts && cell.is_unchanged) || is_required(cell));
                 self.fit(&table, &mut cells).await?;
                 self.insert(&table, &mut cells, script)?;
             }
@@ -218,13 +221,17 @@ impl SqlSink {
         );
         let literals: Vec<_> = cells.iter().map(|cell| cell.literal.as_str()).collect();
         let key = self.upserts.then(|| literals[..keys.len()].join(","));
+        let assigned = cells.iter().filter(|cell| !cell.is_key && !cell.is_unchanged);
+        let assigned: Vec<_> = assigned.map(|cell| dialect.name(&cell.name)).collect();
+        let is_alike = script.head == head && (!self.upserts || script.assigned == assigned);
         // PostgreSQL refuses an upsert that names a row twice.
-        if script.head == head && key.as_ref().is_none_or(|key| !script.keys.contains(key)) {
+        if is_alike && key.as_ref().is_none_or(|key| !script.keys.contains(key)) {
             script.text.push(',');
         } else {
             script.statement(&head);
             (script.head, script.tail) =
-                (head, if self.upserts { dialect.upsert(&keys, &others) } else { String::new() });
+                (head, if self.upserts { dialect.upsert(&keys, &assigned) } else { String::new() });
+            script.assigned = assigned;
         }
         script.keys.extend(key);
         script.text.extend(["(", &literals.join(","), ")"]);
@@ -248,6 +255,8 @@ struct Script {
     head: String,
     tail: String,
     keys: HashSet<String>,
+    /// The columns that it updates.
+    assigned: Vec<String>,
 }
 
 impl Script {

@@ -13,6 +13,8 @@ pub(super) struct Table {
     dialect: Dialect,
     /// By folded name, each with its type as the database prints it.
     columns: HashMap<String, (String, Capacity)>,
+    /// The folded names of the columns that are `NOT NULL`.
+    required: BTreeSet<String>,
     /// It has a column that is `GENERATED ALWAYS AS IDENTITY`.
     pub(super) has_identity: bool,
     /// MySQL's unique keys by name. The other databases check an upsert's key themselves.
@@ -27,12 +29,18 @@ impl Table {
             String::from_utf8_lossy(row.get(index).and_then(Option::as_deref).unwrap_or_default())
                 .into_owned()
         };
-        let mut table =
-            Self { dialect, columns: HashMap::new(), has_identity: false, unique_keys: HashMap::new() };
+        let mut table = Self {
+            dialect,
+            columns: HashMap::new(),
+            required: BTreeSet::new(),
+            has_identity: false,
+            unique_keys: HashMap::new(),
+        };
         for row in database.query(dialect.columns_query(name)).await?.rows {
             let (capacity, column_type) = (Capacity::new(dialect, &text(&row, 1)), text(&row, 1));
             table.columns.insert(dialect.folded(&text(&row, 0)), (column_type, capacity));
-            table.has_identity |= text(&row, 2) == "a";
+            table.required.extend((text(&row, 2) == "1").then(|| dialect.folded(&text(&row, 0))));
+            table.has_identity |= text(&row, 3) == "a";
         }
         if dialect == Dialect::MySql {
             for row in database.query(dialect.unique_keys_query(name)).await?.rows {
@@ -46,15 +54,21 @@ impl Table {
         self.column(cell).is_some()
     }
 
+    pub(super) fn requires(&self, cell: &Cell) -> bool {
+        self.required.contains(&self.dialect.folded(&cell.name))
+    }
+
     /// Writes each literal in the form that its column stores exactly.
     pub(super) fn adapt(&self, cells: &mut [Cell]) {
         for cell in cells {
-            match (self.column(cell).map(|(_, capacity)| *capacity), cell.count) {
-                (Some(capacity), Some(count)) if capacity.is_integer() => cell.literal = count.to_string(),
-                (Some(Capacity::Text), _) if cell.literal.parse::<f64>().is_ok() => {
-                    cell.literal = self.dialect.string(&cell.literal);
-                }
-                _ => {}
+            let Some((column_type, capacity)) = self.column(cell) else { continue };
+            // MariaDB's JSON is a LONGTEXT.
+            let is_json = matches!(column_type.as_str(), "json" | "jsonb" | "longtext");
+            let holds = |raw: &String| if raw.contains('{') { is_json } else { capacity.is_integer() };
+            if let Some(raw) = cell.raw.take().filter(holds) {
+                cell.literal = raw;
+            } else if *capacity == Capacity::Text && cell.literal.parse::<f64>().is_ok() {
+                cell.literal = self.dialect.string(&cell.literal);
             }
         }
     }
