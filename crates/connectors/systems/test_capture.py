@@ -41,8 +41,8 @@ class Capture(Case):
         self.worker.shows(name, words)
         until(lambda: f"task {name}-0 failed and waits for a restart" in self.worker.log())
 
-    def shut_down(self) -> None:
-        self.db.process.send_signal(signal.SIGINT)
+    def shut_down(self, mode: signal.Signals = signal.SIGINT) -> None:
+        self.db.process.send_signal(mode)
         self.db.process.wait(timeout=30)
 
     def test_a_slot_that_was_made_again_halts_the_task_until_it_begins_anew(self) -> None:
@@ -108,6 +108,8 @@ class Capture(Case):
         self.db.start()
         self.resume("paused")
         self.has("paused", list(range(1, 5001)))
+        self.shut_down(signal.SIGTERM)
+        self.db.start()
 
     def test_unfit_tables_are_not_published(self) -> None:
         self.db.sql("""CREATE TABLE parted (n int) PARTITION BY RANGE (n); ALTER TABLE parted REPLICA IDENTITY FULL;

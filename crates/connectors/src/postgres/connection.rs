@@ -189,13 +189,10 @@ impl Connection {
         }
     }
 
-    /// Waits until an idle connection is ended. Cancelling it loses nothing.
-    pub(super) async fn ended(&mut self) -> Error {
-        loop {
-            if let Err(error) = self.receive().await {
-                return error;
-            }
-        }
+    /// Says goodbye, so that the server logs no lost connection.
+    pub(super) async fn close(mut self) {
+        frontend::terminate(&mut self.output);
+        let _ = self.flush().await;
     }
 
     pub(super) async fn send_copy(&mut self, data: &[u8]) -> Result<(), Error> {

@@ -51,6 +51,8 @@ pub(super) struct Publication {
 pub(super) struct Chosen {
     pub(super) id: u32,
     pub(super) is_published: bool,
+    /// It is published through its schema or its parent, and so from its first row on.
+    pub(super) is_implied: bool,
 }
 
 /// Checks what any stored offset needs, with or without an identity.
@@ -110,7 +112,7 @@ impl Identity {
             return Err("the publication was dropped or replaced, so changes may be missing".to_owned());
         }
         let is_lost = |(name, now): &(&Name, &Chosen)| {
-            self.tables.get(*name).is_some_and(|id| *id != now.id || !now.is_published)
+            !now.is_implied && self.tables.get(*name).is_some_and(|id| *id != now.id || !now.is_published)
         };
         match publication.tables.iter().find(is_lost).filter(|_| !publication.is_for_all_tables) {
             None => Ok(()),
@@ -179,7 +181,7 @@ mod tests {
 
     fn publication(tables: &[(&str, u32, bool)]) -> Publication {
         let table = |&(name, id, is_published): &(&str, u32, bool)| {
-            (("public".to_owned(), name.to_owned()), Chosen { id, is_published })
+            (("public".to_owned(), name.to_owned()), Chosen { id, is_published, is_implied: false })
         };
         Publication { id: Some(9), is_for_all_tables: false, tables: tables.iter().map(table).collect() }
     }
@@ -235,6 +237,9 @@ mod tests {
         assert_says(identity.check_publication(&publication(&[("t", 4, true)])), "public.t");
         let for_all = Publication { is_for_all_tables: true, ..publication(&[("t", 4, true)]) };
         assert_eq!(identity.check_publication(&for_all), Ok(()));
+        let mut for_schema = publication(&[("t", 4, true)]);
+        for_schema.tables.values_mut().for_each(|table| table.is_implied = true);
+        assert_eq!(identity.check_publication(&for_schema), Ok(()));
 
         identity.adopt_tables(&without, |(_, table)| table != "t");
         assert_eq!(identity.check_publication(&publication(&[("t", 4, true)])), Ok(()));

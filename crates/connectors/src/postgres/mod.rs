@@ -24,6 +24,8 @@ mod table;
 mod toast;
 mod watch;
 
+use std::sync::atomic::AtomicBool;
+
 use klamm_connect_api::config::{Config, ConfigDef, Setting};
 use klamm_connect_api::data::Map;
 use klamm_connect_api::{Error, Outbox, Reader, SourceRecord, SourceTaskContext, Warnings};
@@ -147,9 +149,10 @@ impl Reader for Capture {
         }
         connection.query("COMMIT").await?;
         let identity = tokio::sync::watch::Sender::new(identity);
+        let is_stalled = AtomicBool::new(false);
         tokio::select! {
-            ended = Stream::new(&self, connection, outbox, &offset, slot_lsn, &identity).run() => ended,
-            error = watch::run(&self, &identity) => Err(error),
+            ended = Stream::new(&self, connection, outbox, &offset, slot_lsn, &identity).run(&is_stalled) => ended,
+            error = watch::run(&self, &identity, &is_stalled) => Err(error),
         }
     }
 }

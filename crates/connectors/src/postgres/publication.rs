@@ -22,15 +22,21 @@ pub(super) async fn read(connection: &mut Connection, capture: &Capture) -> Resu
         tables: Default::default(),
     };
     let query = format!(
-        "SELECT nspname, relname, c.oid, false FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+        "SELECT nspname, relname, c.oid, false, false FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
          WHERE relkind IN ('r', 'p') AND relpersistence = 'p' AND NOT relispartition AND c.oid >= 16384
          UNION ALL
-         SELECT nspname, relname, c.oid, true FROM pg_publication_tables JOIN pg_namespace n ON nspname = schemaname
+         SELECT nspname, relname, c.oid, true, NOT EXISTS (
+             SELECT FROM pg_publication_rel JOIN pg_publication p ON p.oid = prpubid WHERE p.pubname = {name} AND prrelid = c.oid)
+         FROM pg_publication_tables JOIN pg_namespace n ON nspname = schemaname
          JOIN pg_class c ON relnamespace = n.oid AND relname = tablename WHERE pubname = {name}
          ORDER BY 4"
     );
     for row in included(connection.query(&query).await?, capture)? {
-        let table = Chosen { id: row.text(2).parse().map_err(malformed)?, is_published: row.text(3) == "t" };
+        let table = Chosen {
+            id: row.text(2).parse().map_err(malformed)?,
+            is_published: row.text(3) == "t",
+            is_implied: row.text(4) == "t",
+        };
         publication.tables.insert((row.text(0).to_owned(), row.text(1).to_owned()), table);
     }
     Ok(publication)
@@ -101,7 +107,7 @@ async fn flaw(
     connection: &mut Connection,
     capture: &Capture,
     name: &str,
-    Chosen { id, is_published }: Chosen,
+    Chosen { id, is_published, .. }: Chosen,
 ) -> Result<Option<String>, Error> {
     let query = format!(
         "SELECT NOT indimmediate, EXISTS (

@@ -1,6 +1,7 @@
 //! Follows the replication stream, and tells PostgreSQL which part of its log it may drop.
 
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use klamm_connect_api::data::{Map, Value};
@@ -96,7 +97,8 @@ impl<'c> Stream<'c> {
         }
     }
 
-    pub(super) async fn run(mut self) -> Result<(), Error> {
+    /// Keeps `is_stalled` true while the worker takes no records, so that the stream is not read.
+    pub(super) async fn run(mut self, is_stalled: &AtomicBool) -> Result<(), Error> {
         self.start().await?;
         let (mut ticks, mut active) = (tokio::time::interval(STATUS_INTERVAL), Instant::now());
         let mut announcements = tokio::time::interval(ANNOUNCE_INTERVAL);
@@ -108,6 +110,8 @@ impl<'c> Stream<'c> {
                     if has_room && active.elapsed() > REQUEST_TIMEOUT {
                         return Err(Error::new("PostgreSQL has not answered for five minutes"));
                     }
+                    is_stalled.store(!has_room, Ordering::Relaxed);
+                    self.lookup.close_if_idle().await;
                     self.report(has_room).await?;
                     continue;
                 }

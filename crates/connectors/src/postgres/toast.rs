@@ -22,14 +22,25 @@ pub(super) struct Lookup<'s> {
     connection: Option<Connection>,
     /// The last transaction that queries are known to see.
     visible: Option<u32>,
+    was_used: bool,
 }
 
 impl<'s> Lookup<'s> {
     pub(super) fn new(server: &'s Server) -> Self {
-        Self { server, connection: None, visible: None }
+        Self { server, connection: None, visible: None, was_used: false }
+    }
+
+    /// Closes the connection unless it was used since the last call. A smart shutdown would wait for it.
+    pub(super) async fn close_if_idle(&mut self) {
+        if !std::mem::take(&mut self.was_used)
+            && let Some(connection) = self.connection.take()
+        {
+            connection.close().await;
+        }
     }
 
     pub(super) async fn connection(&mut self) -> Result<&mut Connection, Error> {
+        self.was_used = true;
         let connection = match self.connection.take() {
             Some(connection) => connection,
             None => Connection::open(self.server, false).await?,
