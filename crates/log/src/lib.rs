@@ -47,7 +47,7 @@ pub use log::{
     AppendError, Appended, Cleanable, Compacted, CompactionError, DeletedSegments, FileSlice, FlushDue,
     Flushed, LeaderAppend, Log, LogOpening, ReadError, ReadHint, RecoveryReport, Slice, Truncation,
 };
-pub use log::{ClosedSegment, LocalSegments, SegmentSummary, TierStart};
+pub use log::{ClosedSegment, LocalSegments, PreparedTruncation, SegmentSummary, TierStart};
 pub use names::{
     FileKind, FolderKind, TopicPartition, file_name, folder_name, parse_file_name, parse_folder_name,
 };

@@ -157,7 +157,8 @@ impl Log {
         let mut state = self.lock_for_append(leader_epoch)?;
         let copied = Batches::copied(bytes, self.log_end_offset(), leader_epoch)?;
         // Not the latest epoch: a former leader may have begun one and written nothing in it.
-        copied.check_epochs_ascend(self.epoch_for_offset(self.log_end_offset() - 1).unwrap_or(-1))?;
+        let last_epoch = self.epoch_for_offset(self.log_end_offset() - 1).unwrap_or(-1);
+        copied.check_epochs_ascend(last_epoch, &mut state.doubted)?;
         self.append_copied(&mut state, copied, now_ms)
     }
 

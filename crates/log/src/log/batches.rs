@@ -94,19 +94,28 @@ impl<'a> Batches<'a> {
         Ok(mirrored)
     }
 
-    /// Fails if a batch has an older leader epoch than the one before it, or the first than `last_epoch`. One
-    /// history has no such batch, but an answer whose sender truncated its log meanwhile may.
-    pub(super) fn check_epochs_ascend(&self, mut last_epoch: i32) -> Result<(), AppendError> {
+    /// Fails if a batch has an older leader epoch than the one before it, or the first than `last_epoch`. An
+    /// answer whose sender truncated its log meanwhile may have such a batch. So may a log whose cluster once
+    /// lost its metadata, and that gives the same batch again: those in `doubted` pass.
+    pub(super) fn check_epochs_ascend(
+        &self,
+        mut last_epoch: i32,
+        doubted: &mut Vec<(i64, i32)>,
+    ) -> Result<(), AppendError> {
+        let (seen_before, mut checked) = (std::mem::take(doubted), Ok(()));
         let headers = self.batches.iter().filter_map(|batch| batch.header.as_ref());
         // Batches from before Kafka 0.11 that were converted have no epoch.
         for header in headers.filter(|header| header.partition_leader_epoch >= 0) {
             let (offset, epoch) = (header.base_offset, header.partition_leader_epoch);
             if epoch < last_epoch {
-                return Err(AppendError::EpochGoesDown { offset, epoch, last_epoch });
+                doubted.push((offset, epoch));
+                if seen_before.binary_search(&(offset, epoch)).is_err() {
+                    checked = checked.and(Err(AppendError::EpochGoesDown { offset, epoch, last_epoch }));
+                }
             }
             last_epoch = epoch;
         }
-        Ok(())
+        checked
     }
 
     /// Whether one segment can hold these batches and the next: its indexes have 32 bits for an offset.

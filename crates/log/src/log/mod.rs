@@ -44,6 +44,7 @@ pub use open::{LogOpening, RecoveryReport, Truncation};
 pub use read::{FileSlice, ReadError, ReadHint, Slice};
 pub use retention::DeletedSegments;
 pub use tier::{ClosedSegment, LocalSegments, SegmentSummary, TierStart};
+pub use truncate::PreparedTruncation;
 
 use crate::config::LogConfig;
 use crate::epochs::{EpochEnd, EpochStart, LEADER_EPOCH_CHECKPOINT, LeaderEpochs};
@@ -54,7 +55,7 @@ use crate::log::flush::FlushState;
 use crate::log::retention::Deletion;
 use crate::log::snapshots::Snapshots;
 use crate::producers::{ProducerState, ProducerStates, VerificationGuard};
-use crate::segment::{Appender, Segment};
+use crate::segment::{Appender, Segment, ShortenedCopy};
 
 /// No transaction is open.
 const NONE_UNSTABLE: i64 = i64::MAX;
@@ -83,6 +84,8 @@ pub struct Log {
     cuts: AtomicU64,
     /// Rises before and after committed records are truncated, so it is odd meanwhile.
     withdrawals: AtomicU64,
+    /// The copy for a truncation that is about to begin.
+    prepared: Mutex<Option<ShortenedCopy>>,
     /// The first offset that a loss of power took from the middle of the log.
     gap: AtomicI64,
     is_uncleanable: AtomicBool,
@@ -107,6 +110,8 @@ struct State {
     leader_epoch: i32,
     /// Whether there are no other replicas, so that what is appended is committed.
     is_alone: bool,
+    /// The offsets and epochs of the batches for whose falling epochs the last answer was refused.
+    doubted: Vec<(i64, i32)>,
 }
 
 impl Log {

@@ -24,7 +24,29 @@ impl Drop for Withdrawal<'_> {
     }
 }
 
+/// Holds the slow part of a truncation until that has happened, or is called off.
+#[derive(Debug)]
+pub struct PreparedTruncation<'a>(&'a Log);
+
+impl Drop for PreparedTruncation<'_> {
+    fn drop(&mut self) {
+        *self.0.prepared.lock() = None;
+    }
+}
+
 impl Log {
+    /// Makes the copy that [`truncate_to`](Self::truncate_to) would make, which may take seconds. Call it before
+    /// taking locks that others wait for. It changes nothing in the log.
+    pub fn prepare_truncation(&self, offset: i64) -> PreparedTruncation<'_> {
+        if offset < self.high_watermark() {
+            let _exclusion = self.flush.exclude();
+            // The truncation meets the same error, and reports it.
+            let copy = self.copy_below(offset).unwrap_or_default();
+            *self.prepared.lock() = copy;
+        }
+        PreparedTruncation(self)
+    }
+
     /// Removes all records from `offset` on; the next record gets that offset. Whether anything was removed.
     /// Everything that follows from the records goes back with them: indexes, leader epochs, producer state.
     ///
@@ -69,6 +91,10 @@ impl Log {
             return Ok(None);
         }
         let segment = &segments[floor(&segments, offset)];
+        // A copy for another truncation is removed here, because the new one takes its name.
+        if let Some(copy) = self.prepared.lock().take().filter(|copy| copy.is_for(segment, offset)) {
+            return Ok(Some(copy));
+        }
         let copied = segment.copy_below(&self.home, offset);
         copied.map_err(|e| StorageError { operation: COPY_FOR_TRUNCATION, path: segment.file().path(), ..e })
     }

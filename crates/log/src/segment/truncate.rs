@@ -21,7 +21,16 @@ use crate::names::{FileKind, SHORTENED_SUFFIX, file_name};
 pub(crate) struct ShortenedCopy {
     home: Arc<Home>,
     segment_id: u64,
+    /// The offset of the truncation.
+    offset: i64,
     name: String,
+}
+
+impl ShortenedCopy {
+    /// Whether it is what stays of `segment` in a truncation to `offset`.
+    pub(crate) fn is_for(&self, segment: &Segment, offset: i64) -> bool {
+        (self.segment_id, self.offset) == (segment.id, offset)
+    }
 }
 
 impl Drop for ShortenedCopy {
@@ -46,7 +55,11 @@ impl Segment {
         let name = file_name(self.base_offset, FileKind::Log) + SHORTENED_SUFFIX;
         let path = home.join(&name);
         home.remove_file(&name)?;
-        let copy = ShortenedCopy { home: Arc::clone(home), segment_id: self.id, name };
+        // A copy that cannot fit would fill the disk for other partitions at each attempt.
+        if home.disk().space(&home.path()).is_ok_and(|space| space.usable_bytes < first_cut.position) {
+            return Err(StorageError::new("write", &path, std::io::ErrorKind::StorageFull.into()));
+        }
+        let copy = ShortenedCopy { home: Arc::clone(home), segment_id: self.id, offset, name };
         let (from, to) = (self.handle()?, home.on("open", &path, |disk| disk.open(&path, Access::Create))?);
         let mut buffer = vec![0; first_cut.position.min(SHORTENING_COPY_BYTES) as usize];
         for position in (0..first_cut.position).step_by(SHORTENING_COPY_BYTES as usize) {

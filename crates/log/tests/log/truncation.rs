@@ -228,6 +228,8 @@ fn a_follower_refuses_epochs_that_go_down() {
     log.assign_epoch(7);
     log.append_as_follower(&[at(1, 4), at(2, 5)].concat(), 9, 0).unwrap();
     assert_eq!(log.latest_epoch(), Some(5), "an epoch without records binds nobody");
+    assert!(log.append_as_follower(&at(3, 1), 9, 0).is_err());
+    log.append_as_follower(&at(3, 1), 9, 0).expect("a batch that comes again is in the leader's log");
 }
 
 #[test]
@@ -262,6 +264,10 @@ fn only_committed_records_need_room_for_their_truncation() {
     assert!(log.truncate_to(3, 0).unwrap_err().postpones_truncation());
     assert_eq!((values(&log, 0).len(), log.high_watermark(), log.is_failed()), (6, 6, false));
     disk.heal();
-    assert!(log.truncate_to(3, 0).unwrap());
+    drop(log.prepare_truncation(4));
+    assert!(disk.list(Path::new(DIR)).unwrap().iter().all(|entry| !entry.name.ends_with(".deleted")));
+    let _prepared = log.prepare_truncation(3);
+    disk.inject(Fault::always(Operation::Write, ".shortened", io::ErrorKind::StorageFull));
+    assert!(log.truncate_to(3, 0).unwrap(), "the copy was made beforehand");
     assert_eq!(values(&log, 0).len(), 3);
 }

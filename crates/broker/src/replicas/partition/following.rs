@@ -118,12 +118,17 @@ impl Partition {
 
     /// Cuts the log where the leader says that it parts from its own. Waits for the disk.
     pub(crate) fn cut_diverging(&self, asked: Position, leader: EpochEnd) -> Result<(), FollowError> {
+        let parting_offset = |log: &Log| {
+            let own = log.end_offset_for_epoch(leader.epoch);
+            let own = own.map(|end| EpochEnd { epoch: end.epoch, end_offset: end.end_offset });
+            truncation(leader, own, log.log_end_offset()).offset
+        };
+        // The metadata of all partitions waits for the lock.
+        let log = self.log.load_full();
+        let _prepared = log.prepare_truncation(parting_offset(&log));
         let _leader = self.leader.lock();
         self.check_following(asked)?;
-        let log = self.log.load();
-        let own = log.end_offset_for_epoch(leader.epoch);
-        let own = own.map(|end| EpochEnd { epoch: end.epoch, end_offset: end.end_offset });
-        self.truncate_to(truncation(leader, own, log.log_end_offset()).offset)
+        self.truncate_to(parting_offset(&self.log.load_full()))
     }
 
     /// Whether records are missing in the middle that the leader may have.
@@ -142,6 +147,8 @@ impl Partition {
     /// Cuts the log where records are missing: they come from the leader, with all behind them. Waits for the
     /// disk.
     pub(crate) fn cut_at_gap(&self, asked: Position) -> Result<(), FollowError> {
+        let log = self.log.load_full();
+        let _prepared = log.prepare_truncation(asked.fetch_offset);
         let _leader = self.leader.lock();
         self.check_following(asked)?;
         self.truncate_to(asked.fetch_offset)
@@ -154,6 +161,8 @@ impl Partition {
         leader_start: i64,
         leader_end: i64,
     ) -> Result<(), FollowError> {
+        let prepared_log = self.log.load_full();
+        let _prepared = prepared_log.prepare_truncation(leader_end);
         let _leader = self.leader.lock();
         self.check_following(asked)?;
         let log = self.log.load();
