@@ -33,7 +33,7 @@ impl Tier {
                 .collect()
         };
         if !deleted.is_empty()
-            && let Err(error) = self.claim_store().await
+            && let Err(error) = self.recognize_store().await
         {
             return tracing::warn!("the remote segments of deleted topics stay for now: {error}");
         }

@@ -70,8 +70,7 @@ impl Tier {
     /// Returns some segments that the cluster's store has.
     fn witnesses(&self) -> Vec<SegmentObjects> {
         let (replay, node) = (self.state.replay.lock(), self.replicas.node());
-        let image = node.image();
-        let segments = replay.catalog.newest_segments(&image).take(TIER_WITNESSES_MAX);
+        let segments = replay.catalog.newest_segments().take(TIER_WITNESSES_MAX);
         segments.map(|(id, topic, segment)| segment_objects(node.cluster_id(), topic, id, segment)).collect()
     }
 

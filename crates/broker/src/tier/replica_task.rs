@@ -166,7 +166,7 @@ impl<'a> Step<'a> {
     async fn remove(&self, segments: &[Arc<RemoteSegment>]) -> Result<(), TierError> {
         if !segments.is_empty() {
             // In another store every removal succeeds, and the objects would stay for ever.
-            self.tier.claim_store().await.inspect_err(|_| self.count(Figure::DeleteErrors, 1))?;
+            self.tier.recognize_store().await.inspect_err(|_| self.count(Figure::DeleteErrors, 1))?;
         }
         let (state, mut removed, mut result) = (&self.tier.state, Vec::new(), Ok(()));
         for segment in segments {

@@ -399,6 +399,37 @@ fn a_store_that_is_not_the_clusters_gets_no_copy() {
     }
 }
 
+#[test]
+fn a_topic_that_is_deleted_while_the_store_is_away_leaves_the_right_store() {
+    let root = tempfile::tempdir().unwrap();
+    unpack("released-tier.tar.gz", root.path());
+    let (store, away) = (root.path().join("store"), root.path().join("away"));
+    fs::rename(&store, &away).unwrap();
+    fs::create_dir(&store).unwrap();
+    let metrics = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let it =
+        Tiered { broker: launch_with(root.path(), &[&format!("klamm.metrics.listener={metrics}")]), root };
+    it.broker.out(&["topic", "delete", "t"]);
+    it.broker.out(&[
+        "topic",
+        "create",
+        "t",
+        "--config",
+        TIERED[0],
+        "--config",
+        "local.retention.ms=1",
+        "--config",
+        "retention.ms=-1",
+    ]);
+    it.produce(0..5);
+    until("copies to be refused", || copy_errors(metrics) > 20.0);
+    assert_eq!((entries(&store).len(), it.local_segments()[0]), (0, 0));
+
+    fs::rename(&away, &store).unwrap();
+    until("only the new topic's segment", || it.remote_segments().len() == 1 && it.local_segments() == [5]);
+    it.assert_holds(0..5);
+}
+
 fn copy_errors(address: std::net::SocketAddr) -> f64 {
     use std::io::{Read, Write};
     let (mut socket, mut page) = (std::net::TcpStream::connect(address).unwrap(), String::new());

@@ -89,14 +89,10 @@ impl Catalog {
         existed_at.is_some_and(|offset| (1..=image.provenance.last_offset).contains(&offset))
     }
 
-    /// Returns the newest readable segment of each partition whose topic is not deleted. The cluster's store
-    /// has them all, and another store none.
-    pub fn newest_segments<'a>(
-        &'a self,
-        image: &'a MetadataImage,
-    ) -> impl Iterator<Item = (TopicIdPartition, &'a str, &'a RemoteSegment)> {
-        let logs = self.logs().filter(|(id, _)| !self.is_deleted(*id, image));
-        logs.filter_map(|(id, log)| Some((id, log.topic(), &**log.copied_beyond(-1).next_back()?)))
+    /// Returns the newest finished segment of each partition, also of a deleted topic that is not removed yet.
+    /// The cluster's store has them all, and another store none.
+    pub fn newest_segments(&self) -> impl Iterator<Item = (TopicIdPartition, &str, &RemoteSegment)> {
+        self.logs().filter_map(|(id, log)| Some((id, log.topic(), &**log.copied_beyond(-1).next_back()?)))
     }
 
     /// Applies a committed record. A record that was applied before changes nothing.

@@ -238,9 +238,5 @@ fn a_plan_names_the_segments_that_the_store_must_have() {
     assert_eq!(relied_on(&deleted), (Some(200), vec![], None), "deleted records need no copy");
 
     topic.segment(200..300, &[(0, 200)], &[]);
-    let mut image = MetadataImage::default();
-    let newest = |image: &MetadataImage| topic.0.newest_segments(image).map(|it| it.2.id).collect::<Vec<_>>();
-    assert_eq!(newest(&image), [ids[1]]);
-    image.provenance.last_offset = 50;
-    assert_eq!(newest(&image), []);
+    assert_eq!(topic.0.newest_segments().map(|it| it.2.id).collect::<Vec<_>>(), [ids[1]]);
 }
