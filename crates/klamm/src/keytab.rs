@@ -56,7 +56,7 @@ fn named(loaded: &Loaded) -> BTreeSet<String> {
         enabled.iter().find(|mechanism| mechanism.trim() == gssapi.name())?;
         let mut settings: SecuritySettings =
             SecurityConfig::texts(layers, name, Some(gssapi.name())).iter().collect();
-        if settings.get(JAAS).is_none() {
+        if layers.text(&format!("listener.name.{}.gssapi.{JAAS}", name.to_lowercase())).is_none() {
             let own = format!("{}.KafkaServer", name.to_lowercase());
             JavaOptions::of_process().complete(&mut settings, &[&own, "KafkaServer"], gssapi).ok()?;
         }

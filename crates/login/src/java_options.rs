@@ -20,7 +20,14 @@ pub struct JavaOptions(BTreeMap<String, String>);
 impl JavaOptions {
     /// Reads the environment variable `KAFKA_OPTS`.
     pub fn of_process() -> Self {
-        Self::parse(&std::env::var("KAFKA_OPTS").unwrap_or_default())
+        let mut options = Self::parse(&std::env::var("KAFKA_OPTS").unwrap_or_default());
+        // Java sets these itself.
+        for (name, variable) in [("user.home", "HOME"), ("user.name", "USER"), ("user.dir", "PWD")] {
+            if let Ok(value) = std::env::var(variable) {
+                options.0.entry(name.to_owned()).or_insert(value);
+            }
+        }
+        options
     }
 
     /// Kafka's scripts split at white space and know no quotation marks.
@@ -100,7 +107,7 @@ impl JavaOptions {
             && let Some((name, after)) = after.split_once('}')
         {
             expanded += before;
-            expanded += if name == "/" { "/" } else { self.get(name)? };
+            expanded += if matches!(name, "/" | "file.separator") { "/" } else { self.get(name)? };
             rest = after;
         }
         Some(expanded + rest)

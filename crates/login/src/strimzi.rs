@@ -10,6 +10,9 @@ use crate::{JAAS, JavaOptions, login_module};
 /// Set to `true` where a token's type must be `Bearer`. Kafka has no such setting.
 pub const CHECKS_TYPE: &str = "oauth.check.access.token.type";
 
+/// How long signing keys count after the last fetch, in milliseconds. Kafka has no such setting.
+pub const KEYS_EXPIRY: &str = "oauth.jwks.expiry.ms";
+
 const HANDLERS: [(&str, &str); 2] = [
     (
         "sasl.server.callback.handler.class",
@@ -25,11 +28,12 @@ const SIGNED_HANDLER: &str =
     "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler";
 
 /// Options, without `oauth.`, and their settings. Seconds become milliseconds.
-const RENAMED: [(&str, &str); 10] = [
+const RENAMED: [(&str, &str); 11] = [
     ("client.id", "sasl.oauthbearer.client.credentials.client.id"),
     ("client.secret", "sasl.oauthbearer.client.credentials.client.secret"),
     ("connect.timeout.seconds", "sasl.login.connect.timeout.ms"),
     ("jwks.endpoint.uri", JWKS_URL),
+    ("jwks.expiry.seconds", KEYS_EXPIRY),
     ("jwks.refresh.seconds", "sasl.oauthbearer.jwks.endpoint.refresh.ms"),
     ("read.timeout.seconds", "sasl.login.read.timeout.ms"),
     ("scope", "sasl.oauthbearer.scope"),
@@ -39,14 +43,13 @@ const RENAMED: [(&str, &str); 10] = [
 ];
 const SWITCHES: [&str; 3] = ["check.access.token.type", "check.audience", "check.issuer"];
 /// These tune caches, retries and metrics.
-const WITHOUT_EFFECT: [&str; 8] = [
+const WITHOUT_EFFECT: [&str; 7] = [
     "config.id",
     "enable.metrics",
     "fail.fast",
     "http.retries",
     "http.retry.pause.millis",
     "include.accept.header",
-    "jwks.expiry.seconds",
     "jwks.refresh.min.pause.seconds",
 ];
 
@@ -72,6 +75,7 @@ pub fn translate(settings: &mut SecuritySettings) -> Result<(), SettingError> {
     if validates {
         // Strimzi's defaults, which Kafka's settings of the same meaning do not change.
         settings.set("sasl.oauthbearer.jwks.endpoint.refresh.ms", "300000");
+        settings.set(KEYS_EXPIRY, "360000");
         settings.set("sasl.oauthbearer.sub.claim.name", "sub");
         translate_checks(&options, settings)?;
     }
@@ -79,6 +83,10 @@ pub fn translate(settings: &mut SecuritySettings) -> Result<(), SettingError> {
         if validates || !is_of_validator(&name) {
             translate_option(&name, value, settings, &mut module)?;
         }
+    }
+    let ms = |name| settings.number(name, 0_u64);
+    if validates && ms(KEYS_EXPIRY)? <= ms("sasl.oauthbearer.jwks.endpoint.refresh.ms")? {
+        return Err(refused("jwks.expiry.seconds", "must be above oauth.jwks.refresh.seconds"));
     }
     module.options.retain(|name, _| !name.starts_with("oauth."));
     settings.set(JAAS, &module.to_text());
@@ -145,7 +153,9 @@ fn refuse_options_elsewhere() -> Result<(), SettingError> {
     let properties = JavaOptions::of_process();
     let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
     let is_option = |name: &String| {
-        name.to_ascii_lowercase().replace('_', ".").strip_prefix("oauth.").is_some_and(is_of_validator)
+        name.to_ascii_lowercase().replace('_', ".").strip_prefix("oauth.").is_some_and(|option| {
+            is_of_validator(option) || option.starts_with("ssl.") || option == "client.id"
+        })
     };
     match variables.chain(properties.names().map(str::to_owned)).find(is_option) {
         Some(name) => Err(SettingError::new(
@@ -186,6 +196,7 @@ mod tests {
             ("sasl.oauthbearer.expected.audience", "kafka"),
             ("sasl.oauthbearer.allow.unverified.issuer", "false"),
             (CHECKS_TYPE, "true"),
+            (KEYS_EXPIRY, "360000"),
             (JAAS, r#"OAuthBearerLoginModule required "ssl.truststore.location"="ca.pem";"#),
         ];
         for (name, value) in expected {

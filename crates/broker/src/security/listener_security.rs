@@ -3,7 +3,7 @@
 use klamm_config::{Layers, SecurityConfig, SecurityProtocol};
 use klamm_login::{JAAS, JavaOptions, strimzi};
 use klamm_net::peer::LinkSecurity;
-use klamm_net::tls::{Chain, Judge, TlsAcceptor};
+use klamm_net::tls::{CHECK_REVOCATION, Chain, Judge, TlsAcceptor};
 use klamm_net::{SecuritySettings, SettingError};
 use klamm_security::Principal;
 use klamm_security::sasl::Mechanism;
@@ -34,6 +34,8 @@ pub(crate) struct ListenerSecurity {
     pub(super) outgoing: LinkSecurity,
     /// The principal that other nodes see when this one connects; `None` if its settings do not tell.
     pub(super) own_principal: Option<Principal>,
+    /// Why nodes with this listener's stores could not connect to each other.
+    own_refusal: Option<SettingError>,
 }
 
 /// The server's side of TLS.
@@ -63,7 +65,18 @@ impl ListenerUse {
             let own = layers.text(&format!("listener.name.{}.{CLIENT_AUTH}", self.name.to_lowercase()));
             settings.set(CLIENT_AUTH, own.unwrap_or("none"));
         }
+        if asks_for_certificates(&settings)
+            && let Some(value) = JavaOptions::of_process().get(CHECK_REVOCATION)
+        {
+            settings.set(CHECK_REVOCATION, value);
+        }
         settings
+    }
+
+    /// Returns whether a mechanism has a JAAS line that Kafka would read.
+    pub(super) fn has_own_line(&self, layers: &Layers, mechanism: Mechanism) -> bool {
+        let name = format!("listener.name.{}.{}.{JAAS}", self.name, mechanism.name()).to_lowercase();
+        layers.text(&name).is_some_and(|line| !line.trim().is_empty())
     }
 
     /// Returns the settings of a mechanism, with its module of the JAAS file unless a setting holds one, and
@@ -77,6 +90,8 @@ impl ListenerUse {
         if settings.get(JAAS).is_none() {
             // Set to nothing, it keeps the file's section for clients from counting.
             settings.set(JAAS, "");
+        }
+        if !self.has_own_line(layers, mechanism) {
             let own = format!("{}.KafkaServer", self.name.to_lowercase());
             JavaOptions::of_process().complete(&mut settings, &[&own, "KafkaServer"], mechanism)?;
         }
@@ -129,7 +144,15 @@ impl ListenerSecurity {
             None => Some(Principal::anonymous()),
         };
         let outgoing = outgoing(listener, &own, &logins.mechanisms)?;
-        Ok(Self { protocol, tls, logins, outgoing, own_principal })
+        let dialled = tls.as_ref().filter(|_| outgoing.tls.is_some());
+        let own_refusal = dialled.and_then(|tls| tls.acceptor.check_accepts(&tls.settings).err());
+        Ok(Self { protocol, tls, logins, outgoing, own_principal, own_refusal })
+    }
+
+    /// Reads the revocation lists again, for both directions. Waits for the disk.
+    pub(super) fn reload_revocations(&self, settings: &SecuritySettings) -> Result<(), SettingError> {
+        self.tls.as_ref().map_or(Ok(()), |tls| tls.acceptor.reload_revocations(settings))?;
+        self.outgoing.tls.as_ref().map_or(Ok(()), |connector| connector.reload_revocations(settings))
     }
 
     /// Returns whether every client has to show a certificate or log in.
@@ -141,8 +164,7 @@ impl ListenerSecurity {
     /// Checks at the start that nodes with this listener's stores could connect to each other. Their stores
     /// may differ, so only a certificate that lacks a use is sure to be refused.
     pub(super) fn check_between_nodes(&self, name: &str, has_peers: bool) -> Result<(), SettingError> {
-        let Some(tls) = self.tls.as_ref().filter(|_| self.outgoing.tls.is_some()) else { return Ok(()) };
-        let Err(error) = tls.acceptor.check_accepts(&tls.settings) else { return Ok(()) };
+        let (Some(tls), Some(error)) = (&self.tls, &self.own_refusal) else { return Ok(()) };
         match Chain::of_key_store(&tls.settings)?.map(|chain| chain.check_both_uses()) {
             Some(Err(reason)) if has_peers && asks_for_certificates(&tls.settings) => Err(SettingError::new(
                 KEY_STORE,
@@ -157,6 +179,7 @@ impl ListenerSecurity {
 
     /// Checks that replacing `before` locks out neither clients nor other nodes.
     pub(super) fn check_replaces(&self, before: &Self, now_ms: i64) -> Result<(), SettingError> {
+        let was_refused = before.own_refusal.is_some();
         let (Some(tls), Some(before)) = (&self.tls, &before.tls) else { return Ok(()) };
         let (new, old) = (tls.acceptor.names(), before.acceptor.names());
         let refuse = |reason: String| Err(SettingError::new(KEY_STORE, reason));
@@ -179,9 +202,9 @@ impl ListenerSecurity {
                 "the new certificate is not valid for {host}; ssl.allow.san.changes permits that"
             ));
         }
-        match self.outgoing.tls {
-            Some(_) => tls.acceptor.check_accepts(&tls.settings),
-            None => Ok(()),
+        match (&self.own_refusal, was_refused) {
+            (Some(error), false) => Err(error.clone()),
+            _ => Ok(()),
         }
     }
 }
@@ -215,13 +238,9 @@ fn asks_for_certificates(settings: &SecuritySettings) -> bool {
 
 /// Java fetches revocation lists if a system property says so. Starting without any would let revoked clients in.
 fn check_revocation_lists(settings: &SecuritySettings) -> Result<(), SettingError> {
-    const PROPERTY: &str = "com.sun.net.ssl.checkRevocation";
-    let is_asked =
-        JavaOptions::of_process().get(PROPERTY).is_some_and(|value| value.eq_ignore_ascii_case("true"));
-    if is_asked && asks_for_certificates(settings) && !Judge::new(settings)?.has_revocation_lists() {
-        let reason = format!(
-            "KAFKA_OPTS sets {PROPERTY}, and Klamm fetches no revocation lists; name a file with them"
-        );
+    if settings.is_true(CHECK_REVOCATION) && !Judge::new(settings)?.has_revocation_lists() {
+        let reason =
+            format!("KAFKA_OPTS sets {CHECK_REVOCATION}, and Klamm fetches no lists; name a file with them");
         return Err(SettingError::new("klamm.ssl.crl.location", reason));
     }
     Ok(())

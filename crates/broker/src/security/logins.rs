@@ -16,7 +16,7 @@ use klamm_security::sasl::scram::Hash;
 use klamm_security::sasl::{Mechanism, Server};
 
 use super::listener_security::ListenerUse;
-use super::signing_keys::{JWKS_URL, SigningKeys};
+use super::signing_keys::{self, JWKS_URL, SigningKeys};
 
 const ENABLED: &str = "sasl.enabled.mechanisms";
 const HANDLER: &str = "sasl.server.callback.handler.class";
@@ -61,18 +61,20 @@ impl Logins {
             }
         }
         if before.is_none() {
-            logins.warn_of_surprises(layers, &listener.name);
+            logins.warn_of_surprises(layers, listener);
         }
         Ok(logins)
     }
 
-    fn warn_of_surprises(&self, layers: &Layers, name: &str) {
+    fn warn_of_surprises(&self, layers: &Layers, listener: &ListenerUse) {
+        let name = &listener.name;
         if let Some(TokenPolicy::Unsecured(_)) = self.tokens {
             tracing::warn!("listener {name} accepts unsecured bearer tokens, which anybody can make");
         }
         let setting = format!("listener.name.{}.plain.{JAAS}", name.to_lowercase());
-        let is_shared =
-            layers.text(&setting).is_none() && layers.text(JAAS).is_some_and(|line| !line.is_empty());
+        let line = login_module(&listener.settings(layers, Some(Mechanism::Plain.name())));
+        let is_shared = !listener.has_own_line(layers, Mechanism::Plain)
+            && line.is_ok_and(|line| line.options_under("user_") == self.passwords);
         if self.mechanisms.contains(&Mechanism::Plain) && self.passwords.is_empty() {
             tracing::warn!(
                 "listener {name} starts without users for PLAIN; give it user_NAME options in {setting}, or in \
@@ -175,6 +177,12 @@ fn token_policy(
             return Err(SettingError::new(ENABLED, "add OAUTHBEARER in the node's file, and restart it"));
         }
     };
+    if keys.as_ref().map(|keys| &keys.provider) != signing_keys::provider(settings)?.as_ref() {
+        return Err(SettingError::new(
+            JAAS,
+            "restart the node to change where and how signing keys are fetched",
+        ));
+    }
     if let Some(keys) = keys {
         return Ok(TokenPolicy::Signed(signed_policy(config, settings)?, keys));
     }

@@ -8,20 +8,35 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use klamm_login::Endpoint;
+use klamm_login::{Endpoint, login_module, strimzi};
 use klamm_net::peer::LoginError;
 use klamm_net::tls::verify_es512;
 use klamm_net::{SecuritySettings, SettingError};
 use klamm_security::sasl::oauthbearer::signed::SignedPolicy;
 use klamm_security::sasl::oauthbearer::{AcceptedToken, Jwks, JwksError, TokenRefusal};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::limits::{JWKS_FETCH_INTERVAL_MS_MIN, STORE_CHECK_MS};
 
 pub(super) const JWKS_URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
+const REFRESH: &str = "sasl.oauthbearer.jwks.endpoint.refresh.ms";
+
+/// Returns the settings that say where and how keys are fetched; `None` if they name no URL.
+pub(super) fn provider(settings: &SecuritySettings) -> Result<Option<SecuritySettings>, SettingError> {
+    let mut provider: SecuritySettings = login_module(settings)?.options_under("ssl.").into_iter().collect();
+    for name in [JWKS_URL, REFRESH, strimzi::KEYS_EXPIRY] {
+        provider.set(name, settings.get(name).unwrap_or_default());
+    }
+    Ok(settings.get(JWKS_URL).map(|_| provider))
+}
 
 pub(super) struct SigningKeys {
+    pub(super) provider: SecuritySettings,
+    /// How long keys count after the last fetch. Only Strimzi's options limit that.
+    expiry: Duration,
+    fetched_at: Mutex<Instant>,
     endpoint: Endpoint,
     keys: ArcSwap<Jwks>,
     outdated: Notify,
@@ -39,10 +54,13 @@ impl SigningKeys {
             |name, default| settings.number(name, default).map(|ms: u64| Duration::from_millis(ms.max(1)));
         let refresh_ms = if endpoint.is_file() { STORE_CHECK_MS } else { 3_600_000 };
         Ok(Some(Self {
+            provider: provider(settings)?.unwrap_or_default(),
+            expiry: duration(strimzi::KEYS_EXPIRY, u64::MAX)?,
+            fetched_at: Mutex::new(Instant::now()),
             endpoint,
             keys: ArcSwap::default(),
             outdated: Notify::new(),
-            refresh: duration("sasl.oauthbearer.jwks.endpoint.refresh.ms", refresh_ms)?,
+            refresh: duration(REFRESH, refresh_ms)?,
             backoff: duration("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms", 100)?,
             patience: duration("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms", 10_000)?,
         }))
@@ -54,6 +72,12 @@ impl SigningKeys {
         token: &str,
         now_ms: i64,
     ) -> Result<AcceptedToken, TokenRefusal> {
+        if self.fetched_at.lock().elapsed() > self.expiry {
+            self.outdated.notify_one();
+            return Err(TokenRefusal::InvalidToken(
+                "the signing keys are older than oauth.jwks.expiry.seconds".to_owned(),
+            ));
+        }
         let checked = policy.check(token, &self.keys.load(), now_ms);
         if checked == Err(TokenRefusal::UnknownKey) {
             self.outdated.notify_one();
@@ -81,6 +105,7 @@ impl SigningKeys {
             ));
         }
         self.keys.store(Arc::new(keys.map_err(|error| SettingError::new(JWKS_URL, error))?));
+        *self.fetched_at.lock() = Instant::now();
         Ok(())
     }
 
@@ -98,5 +123,21 @@ impl SigningKeys {
             }
             sleep(Duration::from_millis(JWKS_FETCH_INTERVAL_MS_MIN)).await;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn keys_expire_where_strimzi_would_let_them() {
+        let settings = SecuritySettings::from_iter([(JWKS_URL, "file:keys"), (strimzi::KEYS_EXPIRY, "1000")]);
+        let keys = SigningKeys::new(&settings).unwrap().unwrap();
+        let has_expired =
+            || keys.check(&SignedPolicy::default(), "", 0).unwrap_err().to_string().contains("older");
+        assert!(!has_expired());
+        tokio::time::advance(Duration::from_secs(2)).await;
+        assert!(has_expired());
     }
 }

@@ -203,7 +203,14 @@ impl Reloadable {
         let reloaded = self.listener.with_current_secrets(layers).and_then(|layers| {
             let inputs = Inputs::read(&layers, &self.listener);
             if is_asked || inputs != loaded.inputs {
-                self.current.store(Arc::new(self.successor(&layers, now_ms)?));
+                let next = self.successor(&layers, now_ms).or_else(|error| {
+                    // Revocations hold whatever else is refused, even that of the node's own certificate.
+                    self.current
+                        .load()
+                        .reload_revocations(&self.listener.settings(&layers, None))
+                        .and(Err(error))
+                });
+                self.current.store(Arc::new(next?));
                 loaded.inputs = inputs;
                 tracing::info!(
                     "listener {} has reloaded its certificates and credentials",
@@ -271,6 +278,38 @@ mod tests {
     fn chain(name: &str) -> String {
         let path = format!("{}/../net/tests/tls/java/chains/{name}.pem", env!("CARGO_MANIFEST_DIR"));
         std::fs::read_to_string(path).unwrap()
+    }
+
+    #[test]
+    fn a_revocation_holds_although_it_makes_the_listener_refuse_its_own_certificate() {
+        let (own, list) = (tempfile::NamedTempFile::new().unwrap(), tempfile::NamedTempFile::new().unwrap());
+        let revoke = |name: &str| {
+            let path = format!("{}/../net/tests/tls/java/lists/{name}.pem", env!("CARGO_MANIFEST_DIR"));
+            std::fs::copy(path, &list).unwrap();
+        };
+        let ordinary = chain("ordinary");
+        let (key_store, root) = ordinary.split_once("TRUSTED").unwrap();
+        std::fs::write(&own, key_store).unwrap();
+        revoke("middle");
+        let mut values = vec![
+            ("ssl.keystore.location", own.path().to_str().unwrap()),
+            ("ssl.truststore.certificates", root),
+            ("ssl.client.auth", "required"),
+        ];
+        let client = SecuritySettings::from_iter(values.clone());
+        values.push(("klamm.ssl.crl.location", list.path().to_str().unwrap()));
+        let layers =
+            Layers::new(values.into_iter().map(|(name, value)| (name.into(), value.into())).collect())
+                .unwrap();
+        let (name, protocol, mechanism_setting) =
+            ("A".to_owned(), SecurityProtocol::Ssl, Some(BROKER_MECHANISM));
+        let listener = ListenerUse { name, protocol, listens: true, dials: true, mechanism_setting };
+        let listener = Reloadable::new(&layers, listener, true).unwrap();
+        let connect = || listener.current.load().tls.as_ref().unwrap().acceptor.check_accepts(&client);
+        connect().unwrap();
+        revoke("ordinary");
+        listener.reload(&layers, 0, false);
+        assert!(connect().unwrap_err().reason.ends_with("it is revoked"));
     }
 
     #[test]

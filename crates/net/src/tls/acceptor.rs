@@ -18,6 +18,7 @@ use crate::{SecuritySettings, SettingError, Stream};
 pub struct TlsAcceptor {
     config: Arc<ServerConfig>,
     names: CertificateNames,
+    trust: Option<Arc<Trust>>,
     pub(super) settings: Arc<SecuritySettings>,
     /// Of the files just before they were read.
     pub(super) digest: StoreDigest,
@@ -36,13 +37,18 @@ impl TlsAcceptor {
             SettingError::new("ssl.keystore.location", reason)
         })?;
         let builder = suites::choose(settings, ServerConfig::builder_with_provider)?;
-        let verifier =
-            |is_required| Trust::load(settings).map(|trust| ClientVerifier::new(trust, is_required));
-        let builder = match settings.get("ssl.client.auth").unwrap_or("none") {
-            "none" => builder.with_no_client_auth(),
-            "requested" => builder.with_client_cert_verifier(Arc::new(verifier(false)?)),
-            "required" => builder.with_client_cert_verifier(Arc::new(verifier(true)?)),
+        let is_required = match settings.get("ssl.client.auth").unwrap_or("none") {
+            "none" => None,
+            "requested" => Some(false),
+            "required" => Some(true),
             _ => return Err(SettingError::new("ssl.client.auth", "write required, requested or none")),
+        };
+        let trust = is_required.map(|_| Trust::load(settings).map(Arc::new)).transpose()?;
+        let builder = match trust.clone().zip(is_required) {
+            Some((trust, is_required)) => {
+                builder.with_client_cert_verifier(Arc::new(ClientVerifier::new(trust, is_required)))
+            }
+            None => builder.with_no_client_auth(),
         };
         let mut config = builder.with_cert_resolver(identity.resolver);
         config.session_storage = Arc::new(NoServerSessionStorage {});
@@ -51,9 +57,18 @@ impl TlsAcceptor {
         Ok(Self {
             config: Arc::new(config),
             names: identity.names,
+            trust,
             settings: Arc::new(settings.clone()),
             digest,
         })
+    }
+
+    /// Reads the revocation lists again, for this acceptor and its clones. Waits for the disk.
+    ///
+    /// # Errors
+    /// When the lists or the trust store cannot be used. The lists from before then stay.
+    pub fn reload_revocations(&self, settings: &SecuritySettings) -> Result<(), SettingError> {
+        self.trust.as_ref().map_or(Ok(()), |trust| trust.reload_revocations(settings))
     }
 
     /// Returns the names in the server's own certificate.

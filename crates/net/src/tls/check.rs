@@ -55,7 +55,7 @@ impl Judge {
 
     /// Returns whether any revocation list is in force.
     pub fn has_revocation_lists(&self) -> bool {
-        self.0.revocations.has_lists()
+        self.0.revocations().has_lists()
     }
 
     /// Judges a client.

@@ -16,6 +16,7 @@ use crate::{SecuritySettings, SettingError, Stream};
 #[derive(Clone)]
 pub struct TlsConnector {
     config: Arc<ClientConfig>,
+    trust: Arc<Trust>,
 }
 
 impl TlsConnector {
@@ -24,7 +25,8 @@ impl TlsConnector {
     /// # Errors
     /// When a setting or a store cannot be used.
     pub fn new(settings: &SecuritySettings) -> Result<Self, SettingError> {
-        let verifier = ServerVerifier { trust: Trust::load(settings)?, checks_name: checks_name(settings)? };
+        let trust = Arc::new(Trust::load(settings)?);
+        let verifier = ServerVerifier { trust: trust.clone(), checks_name: checks_name(settings)? };
         let builder = suites::choose(settings, ClientConfig::builder_with_provider)?;
         let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
         let mut config = match Identity::load(settings)? {
@@ -32,7 +34,15 @@ impl TlsConnector {
             None => builder.with_no_client_auth(),
         };
         config.resumption = Resumption::disabled();
-        Ok(Self { config: Arc::new(config) })
+        Ok(Self { config: Arc::new(config), trust })
+    }
+
+    /// Reads the revocation lists again, for this connector and its clones. Waits for the disk.
+    ///
+    /// # Errors
+    /// When the lists or the trust store cannot be used. The lists from before then stay.
+    pub fn reload_revocations(&self, settings: &SecuritySettings) -> Result<(), SettingError> {
+        self.trust.reload_revocations(settings)
     }
 
     /// Returns the configuration, for clients of other protocols.

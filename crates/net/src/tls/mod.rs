@@ -51,6 +51,7 @@ pub use process::{install_provider, machine_roots};
 #[cfg(feature = "pkcs12")]
 pub use rare::verify_es512;
 pub use renewal::RenewingAcceptor;
+pub use revocation::CHECK_REVOCATION;
 pub use store::StoreDigest;
 pub use stream::TlsStream;
 pub(crate) use suites::provider;

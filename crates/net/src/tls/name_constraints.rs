@@ -94,8 +94,7 @@ fn relation(name: &GeneralName, base: &GeneralName) -> Relation {
         (Uri(name), Uri(base)) => host_of(name).map(|host| is_at(host, base)),
         (Address(address), Address(base)) => Some(is_in_network(address, base)),
         (Directory(name), Directory(base)) => match name.canonical.starts_with(&base.canonical) {
-            // Beyond ASCII, one text has several spellings.
-            false if name.canonical.iter().take(base.canonical.len()).any(|part| !part.is_ascii()) => None,
+            false if is_ambiguous(&name.canonical, &base.canonical) => None,
             is_inside => Some(is_inside),
         },
         (Other(kind), Other(constrained)) if kind == constrained => None,
@@ -103,6 +102,13 @@ fn relation(name: &GeneralName, base: &GeneralName) -> Relation {
     };
     is_inside
         .map_or(Relation::Unknown, |is_inside| if is_inside { Relation::Inside } else { Relation::Outside })
+}
+
+/// Returns whether two names could differ only in spelling: beyond ASCII, or by the kind of string.
+fn is_ambiguous(name: &[String], base: &[String]) -> bool {
+    let is_odd = |part: &String| !part.is_ascii() || part.contains("=#");
+    name.len() >= base.len()
+        && name.iter().zip(base).all(|(own, part)| own == part || is_odd(own) || is_odd(part))
 }
 
 /// A base that begins with a dot stands for all hosts below it, and any other for one host.
@@ -121,4 +127,19 @@ fn is_in_network(address: &[u8], base: &[u8]) -> bool {
     let (network, mask) = base.split_at(base.len() / 2);
     base.len() == 2 * address.len()
         && address.iter().zip(network).zip(mask).all(|((own, network), mask)| own & mask == *network)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn another_kind_of_string_does_not_escape_an_exclusion() {
+        let is_like_base =
+            |name: [&str; 2]| is_ambiguous(&name.map(str::to_owned), &["C=de", "O=a"].map(str::to_owned));
+        assert_eq!(
+            [["C=de", "O=#140161"], ["C=ch", "O=#140161"], ["C=de", "O=b"]].map(is_like_base),
+            [true, false, false]
+        );
+    }
 }

@@ -180,6 +180,9 @@ impl<'c> Search<'c> {
 
     fn check_revocation(&self, at: usize) -> Result<(), CertificateError> {
         match self.revocations.has(self.path[at]) {
+            false if at + 1 < self.path.len() && self.revocations.lacks_list_for(self.path[at]) => {
+                Err(self.blame(at, "revocation lists are required, and there is none of its issuer"))
+            }
             false => Ok(()),
             true if at == 0 => Err(CertificateError::Revoked),
             true => Err(self.blame(at, "it is revoked")),

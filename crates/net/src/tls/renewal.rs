@@ -1,15 +1,18 @@
 //! A server's stores over time, for servers whose settings never change: those of HTTPS.
 //!
 //! The files are compared before each handshake. One that cannot be used leaves the certificates as they were,
-//! and a new certificate waits until it is valid.
+//! and is tried again. A new certificate is served only while it is valid, and revocation lists never wait for it.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use rustls::ServerConfig;
 use rustls::pki_types::UnixTime;
 use tokio::sync::Mutex;
 
 use super::{StoreDigest, TlsAcceptor};
+
+const RETRY_AFTER: Duration = Duration::from_secs(10);
 
 /// An acceptor that follows its files.
 pub struct RenewingAcceptor(Mutex<Stores>);
@@ -20,30 +23,36 @@ struct Stores {
     next: Option<TlsAcceptor>,
     /// Of the files that were last tried.
     tried: StoreDigest,
+    /// When they could not be used.
+    failed_at: Option<Instant>,
 }
 
 impl RenewingAcceptor {
     /// Begins with `current`.
     pub fn new(current: TlsAcceptor) -> Self {
-        Self(Mutex::new(Stores { tried: current.digest.clone(), current, next: None }))
+        Self(Mutex::new(Stores { tried: current.digest.clone(), current, next: None, failed_at: None }))
     }
 
     /// Returns the configuration for a new connection.
     pub async fn config(&self) -> Arc<ServerConfig> {
         let mut stores = self.0.lock().await;
-        let (settings, tried) = (stores.current.settings.clone(), stores.tried.clone());
+        let (current, tried) = (stores.current.clone(), stores.tried.clone());
+        let retries = stores.failed_at.is_some_and(|at| at.elapsed() >= RETRY_AFTER);
         let changed = tokio::task::spawn_blocking(move || {
-            let digest = StoreDigest::read(&settings);
-            (digest != tried).then(|| (digest, TlsAcceptor::new(&settings)))
+            let (settings, digest) = (&*current.settings, StoreDigest::read(&current.settings));
+            let load = || current.reload_revocations(settings).and_then(|()| TlsAcceptor::new(settings));
+            (retries || digest != tried).then(|| (digest, load()))
         });
         if let Ok(Some((digest, loaded))) = changed.await {
             stores.tried = digest;
+            stores.failed_at = loaded.is_err().then(Instant::now);
             stores.next = loaded
                 .inspect_err(|error| tracing::warn!("{error}; keeping the certificates from before"))
                 .ok();
         }
         let now_ms = UnixTime::now().as_secs() as i64 * 1000;
-        let is_due = |next: &mut TlsAcceptor| next.names().begins_ms <= now_ms;
+        let is_due =
+            |next: &mut TlsAcceptor| (next.names().begins_ms..=next.names().expires_ms).contains(&now_ms);
         if let Some(next) = stores.next.take_if(is_due) {
             stores.current = next;
         }

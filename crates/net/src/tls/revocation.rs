@@ -1,7 +1,7 @@
 //! Revocation lists (RFC 5280, 5) from files. Nothing is fetched.
 //!
 //! A list only ever refuses certificates. So one that is out of date still counts, and the certificates of an
-//! authority without a list are accepted.
+//! authority without a list are accepted, unless [`CHECK_REVOCATION`] is set.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,12 +12,18 @@ use super::certificate::{Certificate, Extension, date};
 use super::names::DistinguishedName;
 use super::signature::Signed;
 
+/// Java's system property. As a setting that is `true`, it demands a list of every authority in a chain.
+pub const CHECK_REVOCATION: &str = "com.sun.net.ssl.checkRevocation";
+
 /// Marks an entry for a certificate of another authority.
 const CERTIFICATE_ISSUER: &str = "2.5.29.29";
 
-/// The revoked serial numbers, by the canonical name of their issuer.
-#[derive(Debug, Default)]
-pub(super) struct Revocations(BTreeMap<Vec<String>, BTreeSet<Vec<u8>>>);
+#[derive(Debug)]
+pub(super) struct Revocations {
+    /// The revoked serial numbers, by the canonical name of their issuer.
+    serials: BTreeMap<Vec<String>, BTreeSet<Vec<u8>>>,
+    is_required: bool,
+}
 
 struct List {
     signed: Signed,
@@ -28,6 +34,15 @@ struct List {
 }
 
 impl Revocations {
+    pub(super) fn new(is_required: bool) -> Self {
+        Self { serials: BTreeMap::new(), is_required }
+    }
+
+    /// Returns whether a list is required for this certificate, and missing.
+    pub(super) fn lacks_list_for(&self, certificate: &Certificate) -> bool {
+        self.is_required && !self.serials.contains_key(&certificate.issuer.canonical)
+    }
+
     /// Adds a list. Its signature is checked if its issuer is among the `trusted`.
     pub(super) fn add(&mut self, bytes: &[u8], trusted: &[Certificate], now_s: u64) -> Result<(), String> {
         let list = List::parse(bytes).map_err(|_| "this is not a valid revocation list")?;
@@ -51,16 +66,18 @@ impl Revocations {
                 date(due_s)
             );
         }
-        self.0.entry(list.issuer.canonical).or_default().extend(list.serials);
+        self.serials.entry(list.issuer.canonical).or_default().extend(list.serials);
         Ok(())
     }
 
     pub(super) fn has(&self, certificate: &Certificate) -> bool {
-        self.0.get(&certificate.issuer.canonical).is_some_and(|serials| serials.contains(&certificate.serial))
+        self.serials
+            .get(&certificate.issuer.canonical)
+            .is_some_and(|serials| serials.contains(&certificate.serial))
     }
 
     pub(super) fn has_lists(&self) -> bool {
-        !self.0.is_empty()
+        !self.serials.is_empty()
     }
 }
 

@@ -3,6 +3,8 @@
 //! Without a trust store, the machine's root certificates are trusted. Public authorities limit their
 //! intermediates by the web's rules, so a chain through one of them must then pass webpki too.
 
+use std::sync::{Arc, PoisonError, RwLock};
+
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
@@ -15,7 +17,7 @@ use super::error::refusal;
 use super::name_constraints::NameConstraints;
 use super::names::{self, CertificateNames, GeneralName};
 use super::path::{self, Search};
-use super::revocation::Revocations;
+use super::revocation::{CHECK_REVOCATION, Revocations};
 use super::{provider, signature, store};
 use crate::{SecuritySettings, SettingError};
 
@@ -26,7 +28,8 @@ type Verdict = Result<HandshakeSignatureValid, Error>;
 #[derive(Debug)]
 pub(super) struct Trust {
     certificates: Vec<Certificate>,
-    pub(super) revocations: Revocations,
+    /// They can be replaced alone, so that no refusal of a new key store holds them back.
+    revocations: RwLock<Arc<Revocations>>,
     /// Set if the certificates are the machine's.
     public_roots: Option<RootCertStore>,
 }
@@ -42,7 +45,7 @@ impl Trust {
                 "name a store with at least one valid certificate",
             ));
         }
-        let mut revocations = Revocations::default();
+        let mut revocations = Revocations::new(settings.is_true(CHECK_REVOCATION));
         for (name, lists) in
             [(store::TRUST_STORE, store.revocation_lists), store::revocation_lists(settings)?]
         {
@@ -56,7 +59,17 @@ impl Trust {
             roots.add_parsable_certificates(store.certificates);
             roots
         });
-        Ok(Self { certificates, revocations, public_roots })
+        Ok(Self { certificates, revocations: RwLock::new(Arc::new(revocations)), public_roots })
+    }
+
+    pub(super) fn revocations(&self) -> Arc<Revocations> {
+        self.revocations.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(super) fn reload_revocations(&self, settings: &SecuritySettings) -> Result<(), SettingError> {
+        let revocations = Self::load(settings)?.revocations();
+        *self.revocations.write().unwrap_or_else(PoisonError::into_inner) = revocations;
+        Ok(())
     }
 
     /// Checks a peer's certificate, and that it stands for `host` if one is given.
@@ -71,7 +84,8 @@ impl Trust {
         let own = Certificate::parse(der).map_err(|_| refusal("it is not valid X.509"))?;
         own.key.check_for_handshakes().map_err(refusal)?;
         let shown: Vec<_> = others.iter().filter_map(|der| Certificate::parse(der).ok()).collect();
-        let path = match Search::new(&self.certificates, &shown, &self.revocations, now.as_secs()).run(&own) {
+        let revocations = self.revocations();
+        let path = match Search::new(&self.certificates, &shown, &revocations, now.as_secs()).run(&own) {
             Err(CertificateError::UnknownIssuer) if shown.len() < others.len() => {
                 Err(refusal("a certificate of its chain is not valid X.509"))
             }
@@ -165,7 +179,7 @@ macro_rules! handshake_signature_methods {
 /// Checks servers' certificates.
 #[derive(Debug)]
 pub(super) struct ServerVerifier {
-    pub(super) trust: Trust,
+    pub(super) trust: Arc<Trust>,
     pub(super) checks_name: bool,
 }
 
@@ -188,14 +202,14 @@ impl ServerCertVerifier for ServerVerifier {
 /// Checks clients' certificates.
 #[derive(Debug)]
 pub(super) struct ClientVerifier {
-    trust: Trust,
+    trust: Arc<Trust>,
     /// Java clients choose their certificate by its issuer.
     issuers: Vec<DistinguishedName>,
     is_required: bool,
 }
 
 impl ClientVerifier {
-    pub(super) fn new(trust: Trust, is_required: bool) -> Self {
+    pub(super) fn new(trust: Arc<Trust>, is_required: bool) -> Self {
         /// Java refuses handshake messages beyond 32 KiB. An empty list lets the client choose freely.
         const ISSUERS_MAX: usize = 64;
         let can_list =

@@ -87,9 +87,12 @@ async fn a_replaced_store_is_served_if_it_is_usable_and_valid() {
     let settings = with(usual(), "ssl.keystore.location", file.path().to_str().unwrap());
     let acceptor = RenewingAcceptor::new(TlsAcceptor::new(&settings).unwrap());
     let first = acceptor.config().await;
-    for (store, is_served) in
-        [("../java/make.sh", false), ("../java/chains/not-yet.pem", false), ("server.jks", true)]
-    {
+    for (store, is_served) in [
+        ("../java/make.sh", false),
+        ("../java/chains/not-yet.pem", false),
+        ("../java/chains/expired.pem", false),
+        ("server.jks", true),
+    ] {
         fs::write(&file, fs::read(path(store)).unwrap()).unwrap();
         assert_eq!(!std::sync::Arc::ptr_eq(&first, &acceptor.config().await), is_served, "{store}");
     }

@@ -51,3 +51,14 @@ fn a_file_that_cannot_revoke_anything_is_an_error() {
     let digest = |list| StoreDigest::read(&with(usual.clone(), "ssl.crl.location", &path(list)));
     assert_ne!(digest("lists/ordinary.pem"), digest("lists/middle.pem"));
 }
+
+#[tokio::test]
+async fn where_lists_are_required_every_authority_needs_one() {
+    let server = with(side("usage-signs.pem", "ordinary.pem"), klamm_net::tls::CHECK_REVOCATION, "true");
+    let server = with(server, "ssl.crl.location", &path("lists/ordinary.pem"));
+    for (shown, expected) in
+        [("usage-signs.pem", "accepted"), ("with-root.pem", "there is none of its issuer")]
+    {
+        assert_says(&outcome(connect(&server, &side(shown, "ordinary.pem")).await.0), expected);
+    }
+}

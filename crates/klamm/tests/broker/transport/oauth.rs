@@ -137,6 +137,9 @@ fn a_listener_and_a_client_of_strimzi_work_with_keys_behind_a_redirect() {
     );
     client(&grant).out("topic list");
     client(&grant.replace("=kafka", "=mail")).assert_fails("topic list", "invalid_token");
+    let moved =
+        "listener.name.secured.oauthbearer.sasl.jaas.config=M\trequired\toauth.jwks.endpoint.uri=file:other;";
+    client(&grant).assert_fails(&format!("config set --broker 1 {moved}"), "restart the node");
     client(&grant.replace("/token", "/moved")).assert_fails("topic list", "/keys, which is not followed");
     client(UNSECURED).assert_fails("topic list", "invalid_token");
 }

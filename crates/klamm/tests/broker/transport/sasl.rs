@@ -114,7 +114,10 @@ fn a_jaas_file_gives_users_to_a_node_and_a_password_to_a_client() {
     };
     let options = "-Xmx1g -Djava.security.auth.login.config=jaas.conf";
     site.write("jaas.conf", &file("alice"));
-    let mut start = site.single_node_command("SASL_PLAINTEXT", "sasl.enabled.mechanisms=PLAIN");
+    let mut start = site.single_node_command(
+        "SASL_PLAINTEXT",
+        "sasl.enabled.mechanisms=PLAIN\nsasl.jaas.config=M required user_forgotten=x;",
+    );
     start.env("KAFKA_OPTS", options);
     let node = site.spawn(start, "node.log");
     site.write("client", "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN");
