@@ -65,7 +65,8 @@ fn validate(bytes: &[u8], rules: &ProduceRules) {
     batch.check_crc().expect("an accepted batch has a right CRC");
     let body = batch.decompress(DecompressLimits::default()).expect("an accepted batch can be decompressed");
     let records = RecordIter::new(batch.header(), &body);
-    assert_eq!(records.map(|record| record.expect("accepted records can be read")).count(), count as usize);
+    let records = records.collect::<Result<Vec<_>, _>>().expect("accepted records can be read");
+    assert_eq!(records.len(), count as usize);
     if rules.timestamp_type == TimestampType::CreateTime {
         let again = validate_produce(&stored, &ProduceRules { codec: None, ..*rules });
         assert!(again.is_ok_and(|again| !again.is_rebuilt()));

@@ -1,7 +1,7 @@
 //! Authentication and authorization of clients.
 //!
 //! - [`authentication`]: the session of each connection, and logging in.
-//! - [`authorization`]: decisions.
+//! - [`authorization`]: what a user may do.
 //! - [`audit`]: the log of refusals, failed logins and changes.
 //! - [`peer`]: the other end of a connection.
 //! - [`listener_security`]: one listener's certificates and logins; [`transport`] reloads them.

@@ -16,7 +16,7 @@ use klamm_protocol::messages::{
 };
 use std::path::Path;
 
-use crate::cluster::cluster::{Cluster, Role, eventually};
+use crate::cluster::nodes::{Cluster, Role, eventually};
 
 const SPLIT: &[Role] = &[Role::Controller, Role::Broker, Role::Broker];
 

@@ -15,7 +15,7 @@ use klamm_protocol::messages::{
     OffsetFetchRequest, StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest,
 };
 
-use crate::cluster::cluster::{Cluster, PATIENCE, Role, eventually};
+use crate::cluster::nodes::{Cluster, PATIENCE, Role, eventually};
 use crate::cluster::replicated::Replicated;
 
 fn coordinator(cluster: &Cluster, by: i32) -> i32 {

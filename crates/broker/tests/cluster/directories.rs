@@ -11,7 +11,7 @@ use klamm_protocol::messages::update_features_request::FeatureUpdateKey;
 use klamm_protocol::messages::{AssignReplicasToDirsRequest, DescribeLogDirsRequest, UpdateFeaturesRequest};
 use klamm_protocol::{ErrorCode, Uuid};
 
-use crate::cluster::cluster::{Cluster, Resource, Role, eventually};
+use crate::cluster::nodes::{Cluster, Resource, Role, eventually};
 use crate::cluster::replicated::{ALL, Replicated};
 
 const TWO_DISKS: &[&str] = &["metadata.log.dir=/metadata", "log.dirs=/first,/second"];

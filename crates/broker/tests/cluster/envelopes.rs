@@ -7,7 +7,7 @@ use klamm_protocol::messages::{
 };
 use klamm_protocol::{ApiKey, Decode, Encode, ErrorCode, Reader, Request, Writer, header};
 
-use crate::cluster::cluster::{Cluster, Role};
+use crate::cluster::nodes::{Cluster, Role};
 
 const ALONE: &[Role] = &[Role::Both];
 

@@ -10,7 +10,7 @@ use klamm_protocol::messages::{
     UnregisterBrokerRequest, UnregisterControllerRequest,
 };
 
-use crate::cluster::cluster::{Cluster, Role, eventually};
+use crate::cluster::nodes::{Cluster, Role, eventually};
 
 const THREE: &[Role] = &[Role::Both, Role::Both, Role::Both];
 const SPLIT: &[Role] = &[Role::Controller, Role::Broker, Role::Broker];

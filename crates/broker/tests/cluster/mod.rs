@@ -1,12 +1,12 @@
 //! Several nodes in one process, over real sockets.
 
 mod answers;
-mod cluster;
 mod coordinators;
 mod directories;
 mod envelopes;
 mod membership;
 mod network;
+mod nodes;
 mod replicated;
 mod replication;
 mod settings;

@@ -11,7 +11,7 @@ use klamm_protocol::messages::{CreateTopicsRequest, FetchRequest, ProduceRequest
 use klamm_protocol::{ErrorCode, Records, Uuid};
 use klamm_records::{BatchBuilder, NewRecord, batches};
 
-use crate::cluster::cluster::{Cluster, Role, eventually};
+use crate::cluster::nodes::{Cluster, Role, eventually};
 
 const THREE: &[Role] = &[Role::Both, Role::Both, Role::Both];
 /// The acks of a record that all in sync are to have.

@@ -11,7 +11,7 @@ use klamm_protocol::messages::{
     AlterPartitionReassignmentsRequest, DeleteRecordsRequest, UnregisterBrokerRequest,
 };
 
-use crate::cluster::cluster::eventually;
+use crate::cluster::nodes::eventually;
 use crate::cluster::replicated::{ALL, LEADER, Replicated};
 
 #[test]

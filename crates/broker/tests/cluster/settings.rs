@@ -13,7 +13,7 @@ use klamm_protocol::messages::{
     DescribeConfigsRequest, IncrementalAlterConfigsRequest,
 };
 
-use crate::cluster::cluster::{Cluster, PATIENCE, Resource, Role, eventually, receive, send};
+use crate::cluster::nodes::{Cluster, PATIENCE, Resource, Role, eventually, receive, send};
 
 const BROKER: i8 = 4;
 const LOGGER: i8 = 8;

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use klamm_protocol::ErrorCode;
 
-use crate::cluster::cluster::Resource;
+use crate::cluster::nodes::Resource;
 use crate::cluster::replicated::{ALL, LEADER, Replicated};
 use crate::cluster::replication::reassign;
 

@@ -8,7 +8,7 @@ use klamm_protocol::messages::{
 use klamm_protocol::{ErrorCode, Request};
 use klamm_records::{BatchBuilder, NewRecord};
 
-use crate::cluster::cluster::{Cluster, eventually};
+use crate::cluster::nodes::{Cluster, eventually};
 use crate::cluster::replicated::{ALL, Replicated};
 
 /// Asks the running nodes until one accepts the request. Returns that node and its answer.

@@ -3,4 +3,4 @@
 
 mod cluster;
 mod node;
-mod quorum;
+mod voters;

@@ -360,7 +360,7 @@ async fn a_compacted_log_stops_at_a_damaged_batch_and_tells_those_that_wait() {
     let cluster = FakeCluster::start(1, 1, |request| match request.key {
         ApiKey::ListOffsets => {
             let partitions = vec![ListOffsetsPartitionResponse { offset: 0, ..Default::default() }];
-            let topic = ListOffsetsTopicResponse { name: TOPIC.into(), partitions, ..Default::default() };
+            let topic = ListOffsetsTopicResponse { name: TOPIC.into(), partitions };
             Some(Reply::answer(ListOffsetsResponse { topics: vec![topic], ..Default::default() }))
         }
         ApiKey::Fetch => {

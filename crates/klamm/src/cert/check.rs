@@ -62,6 +62,9 @@ pub(crate) struct Check {
     host: Option<String>,
 }
 
+/// Where a chain comes from, and the chain or the reason why it cannot be read.
+type NamedChain<'a> = (&'a str, Result<Chain, String>);
+
 impl Check {
     pub(crate) fn run(&self) -> Result<(), Failure> {
         let settings = self.settings()?;
@@ -92,7 +95,7 @@ impl Check {
         Ok(format!("accepted as User:{user}"))
     }
 
-    fn chains(&self, settings: &SecuritySettings) -> Result<Vec<(&str, Result<Chain, String>)>, Failure> {
+    fn chains(&self, settings: &SecuritySettings) -> Result<Vec<NamedChain<'_>>, Failure> {
         if self.files.is_empty() {
             let chain = Chain::of_key_store(settings).map_err(|error| error.to_string()).transpose();
             let chain = chain
