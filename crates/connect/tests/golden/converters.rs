@@ -5,8 +5,8 @@ use std::sync::Arc;
 use klamm_connect::Converter;
 use serde_json::Value as Json;
 
-use crate::notation::{canonical, data, hex, is_expressible};
-use crate::vectors::{self, Failure};
+use crate::golden::notation::{canonical, data, hex, is_expressible};
+use crate::golden::vectors::{self, Failure};
 
 #[test]
 fn converters_match_kafka() {

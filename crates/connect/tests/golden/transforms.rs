@@ -4,8 +4,8 @@ use klamm_connect::data::DateFormat;
 use klamm_connect::{Header, Record};
 use serde_json::Value as Json;
 
-use crate::notation::{canonical, data, is_expressible};
-use crate::vectors::{self, Failure};
+use crate::golden::notation::{canonical, data, is_expressible};
+use crate::golden::vectors::{self, Failure};
 
 #[test]
 fn transforms_and_predicates_match_kafka() {

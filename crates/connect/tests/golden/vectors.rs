@@ -10,8 +10,10 @@ use serde_json::Value as Json;
 pub(crate) type Failure = (&'static str, Error);
 
 pub(crate) fn read(kind: &str) -> Vec<Json> {
-    let mut paths: Vec<_> =
-        fs::read_dir(crate::folder().join(kind)).unwrap().map(|entry| entry.unwrap().path()).collect();
+    let mut paths: Vec<_> = fs::read_dir(crate::golden::folder().join(kind))
+        .unwrap()
+        .map(|entry| entry.unwrap().path())
+        .collect();
     paths.sort();
     let text: String = paths.iter().map(|path| fs::read_to_string(path).unwrap()).collect();
     serde_json::Deserializer::from_str(&text).into_iter().map(Result::unwrap).collect()

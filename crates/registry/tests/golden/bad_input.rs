@@ -3,9 +3,9 @@
 use klamm_random::Random;
 use serde_json::{Value, json};
 
-use crate::node::Node;
-use crate::text;
-use crate::values::{AVRO, JSON, PROTOBUF};
+use crate::golden::node::Node;
+use crate::golden::text;
+use crate::golden::values::{AVRO, JSON, PROTOBUF};
 
 /// Damages bytes, from a seed.
 pub(crate) struct Damage(pub(crate) Random);

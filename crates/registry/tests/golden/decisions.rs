@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 
-use crate::node::Node;
-use crate::{Differences, items, recorded, text};
+use crate::golden::node::Node;
+use crate::golden::{Differences, items, recorded, text};
 
 #[test]
 fn compatibility() {

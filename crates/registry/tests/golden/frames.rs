@@ -3,8 +3,8 @@
 use klamm_registry::{Deserializer, Payload, Serializer};
 use serde_json::{Value, json};
 
-use crate::node::Node;
-use crate::{items, recorded, text};
+use crate::golden::node::Node;
+use crate::golden::{items, recorded, text};
 
 #[tokio::test]
 async fn frames_of_confluents_serializers() {

@@ -4,7 +4,7 @@ use klamm_registry::{Deserializer, Payload, Schema, SchemaType};
 use prost_reflect::prost::encoding::encode_varint;
 use serde_json::json;
 
-use crate::node::{Node, request};
+use crate::golden::node::{Node, request};
 
 const BYTES_MAX: usize = 1 << 20;
 

@@ -3,8 +3,8 @@
 use klamm_registry::{Config, Request};
 use serde_json::{Value, json};
 
-use crate::node::{Node, request};
-use crate::{Differences, items, recorded, text};
+use crate::golden::node::{Node, request};
+use crate::golden::{Differences, items, recorded, text};
 
 const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 

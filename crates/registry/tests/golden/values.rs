@@ -6,8 +6,8 @@ use prost_reflect::prost_types::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::bad_input::Damage;
-use crate::node::Node;
+use crate::golden::bad_input::Damage;
+use crate::golden::node::Node;
 
 pub(crate) const AVRO: &str = r#"{"type": "record", "name": "Order", "namespace": "shop", /* a comment */ "fields": [
     {"name": "id", "type": "int"}, {"name": "price", "type": "float", "default": 1e10},

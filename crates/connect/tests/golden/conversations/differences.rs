@@ -5,7 +5,7 @@ use regex::Regex;
 use serde_json::{Value, json};
 
 use super::{Scenario, text};
-use crate::broker::items;
+use crate::golden::broker::items;
 
 /// Returns the pattern that a recorded text has to match.
 pub(super) fn of_text(recorded: &str) -> String {

@@ -8,11 +8,11 @@ use serde_json::{Value, json};
 use super::http::parse_body;
 use super::likeness::{alike, among};
 use super::{RECORDED_FOLDER, Scenario, lines, text};
-use crate::broker::eventually;
+use crate::golden::broker::eventually;
 
 impl Scenario {
     pub(super) async fn check_internal_topics(&self) -> Result<(), String> {
-        let path = crate::folder().join(format!("topics/{}.jsonl", self.name));
+        let path = crate::golden::folder().join(format!("topics/{}.jsonl", self.name));
         if !path.exists() || self.is_standalone() {
             return Ok(());
         }

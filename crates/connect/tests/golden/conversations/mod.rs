@@ -20,7 +20,7 @@ use klamm_connect::config::Settings;
 use klamm_connect::{NewConnector, Worker};
 use serde_json::Value;
 
-use crate::broker::{Broker, items};
+use crate::golden::broker::{Broker, items};
 
 /// The work folder of the recording, on which the partitions of keys depend.
 const RECORDED_FOLDER: &str = "/tmp/h6/work";
@@ -38,7 +38,8 @@ struct Scenario {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn conversations_and_internal_topics_are_kafka_connects() {
-    let folders = ["rest", "errors"].into_iter().flat_map(|name| fs::read_dir(crate::folder().join(name)));
+    let folders =
+        ["rest", "errors"].into_iter().flat_map(|name| fs::read_dir(crate::golden::folder().join(name)));
     let mut paths: Vec<_> = folders.flatten().map(|entry| entry.unwrap().path()).collect();
     if let Ok(only) = std::env::var("GOLDEN_ONLY") {
         paths.retain(|path| only.split(',').any(|name| path.file_stem().unwrap() == name));

@@ -6,7 +6,7 @@ use super::differences::drop_foreign_plugins;
 use super::http::{exchange, parse_body};
 use super::likeness::{alike, within};
 use super::{Scenario, text};
-use crate::broker::{eventually, items};
+use crate::golden::broker::{eventually, items};
 
 impl Scenario {
     pub(super) async fn request(&self, step: &Value) -> Result<(), String> {

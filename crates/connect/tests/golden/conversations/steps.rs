@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::likeness::{alike, among, within};
 use super::{RECORDED_FOLDER, Scenario, text};
-use crate::broker::{eventually, hex, items};
+use crate::golden::broker::{eventually, hex, items};
 
 impl Scenario {
     pub(super) async fn step(&mut self, recorded: &Value) -> Result<(), String> {

@@ -5,8 +5,8 @@ use std::fs;
 use serde_json::{Value, json};
 
 use super::{wait_for, worker};
-use crate::broker::{Broker, settings};
-use crate::conversations::http::exchange;
+use crate::golden::broker::{Broker, settings};
+use crate::golden::conversations::http::exchange;
 
 async fn status(url: &str, method: &str, path: &str, headers: Value) -> Value {
     let request = json!({ "method": method, "path": path, "headers": headers });

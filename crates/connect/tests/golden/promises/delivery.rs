@@ -7,7 +7,7 @@ use klamm_connect::{Plugins, RestClient, Worker};
 use serde_json::json;
 
 use super::{wait_for, wait_for_file, worker};
-use crate::broker::{Broker, eventually, settings};
+use crate::golden::broker::{Broker, eventually, settings};
 
 const EXACTLY_ONCE: (&str, &str) = ("exactly.once.source.support", "enabled");
 

@@ -7,7 +7,7 @@ use klamm_connect::data::Map;
 use klamm_connect::{Error, Outbox, Plugin, Plugins, Reader, SourceRecord, SourceTaskContext, Worker};
 
 use super::wait_for;
-use crate::broker::{Broker, eventually, settings};
+use crate::golden::broker::{Broker, eventually, settings};
 
 const RULES: &[NameRule] = &[
     NameRule::ignored(&["mask"], Harm::Exposes, "none"),

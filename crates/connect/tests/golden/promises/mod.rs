@@ -8,7 +8,7 @@ mod numbers;
 use klamm_connect::{Plugin, Plugins, RestClient, Worker};
 use serde_json::Value;
 
-use crate::broker::{Broker, eventually};
+use crate::golden::broker::{Broker, eventually};
 
 async fn worker(broker: &Broker, more: &[(&str, &str)]) -> Worker {
     let own = [
