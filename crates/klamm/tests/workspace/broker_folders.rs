@@ -15,6 +15,7 @@ const ORDER: &[&str] = &[
     "node",
     "peers",
     "controller",
+    "stored_settings",
     "replicas",
     "tier",
     "coordinators",
