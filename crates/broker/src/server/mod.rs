@@ -341,7 +341,9 @@ fn start_broker_tasks(broker: &Arc<Broker>, registration: Arc<Registration>) {
     broker.environment().spawn(Place::Control, move || locking.run_timers());
     let (alive, watching, (answered, answers)) = (broker.clone(), broker.clone(), watch::channel(()));
     broker.environment().spawn(Place::Control, move || registration.keep_alive(alive, answered));
-    broker.environment().spawn(Place::Control, move || cut_off::watch(watching, answers));
+    if broker.config().klamm_cut_off_detection_enable {
+        broker.environment().spawn(Place::Control, move || cut_off::watch(watching, answers));
+    }
     replication::start(broker.replicas());
     tier::start(broker.replicas(), broker.tier().cloned());
 }

@@ -11,8 +11,8 @@ use klamm_protocol::messages::offset_commit_request::{
 use klamm_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use klamm_protocol::messages::streams_group_heartbeat_request::{Subtopology, TopicInfo};
 use klamm_protocol::messages::{
-    ConsumerGroupDescribeRequest, FetchRequest, FindCoordinatorRequest, OffsetCommitRequest,
-    OffsetFetchRequest, StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest,
+    ConsumerGroupDescribeRequest, FetchRequest, FindCoordinatorRequest, ListGroupsRequest,
+    OffsetCommitRequest, OffsetFetchRequest, StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest,
 };
 
 use crate::cluster::nodes::{Cluster, PATIENCE, Role, eventually};
@@ -144,6 +144,7 @@ fn a_broker_serves_without_controllers_and_sends_clients_away_when_it_is_cut_off
     assert_eq!(fetch_error(&cluster, 1), ErrorCode::NOT_LEADER_OR_FOLLOWER);
     assert_eq!(cluster.create_topic(1, "other", 1), ErrorCode::NOT_CONTROLLER);
     assert_eq!(cluster.alive(1), [2]);
+    assert!(cluster.ask(1, &ListGroupsRequest::default(), 4).groups.is_empty());
     let topics = cluster.metadata(1).topics;
     assert!(topics.iter().flat_map(|topic| &topic.partitions).all(|partition| partition.leader_id == -1));
 

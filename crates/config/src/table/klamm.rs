@@ -15,6 +15,8 @@ settings! { pub(super) KLAMM:
         "Whether the web console refuses every change.";
     password "klamm.console.registry.url" = null, any, read_only, done:
         "URL of the schema registry with which the web console decodes records; unset takes `klamm.registry.listener`.";
+    boolean "klamm.cut.off.detection.enable" = "true", any, read_only, done:
+        "Whether a broker that has lost its cluster sends its clients away; with `false` it answers from old metadata, as Kafka does.";
     string "klamm.metrics.listener" = "", any, read_only, done:
         "Address, as `host:port`, where `/metrics`, `/health` and `/ready` are served over HTTP; empty serves none.";
     string "klamm.registry.listener" = "", any, read_only, done:

@@ -126,8 +126,11 @@ impl<M: Machine> Coordinator<M> {
         self.machine(partition).map(|machine| machine.commits.clone()).unwrap_or_default()
     }
 
-    /// Reads the state of each machine in turn.
+    /// Reads the state of each machine in turn, or of an inactive one while the broker is cut off.
     pub(crate) fn read_all<T, E>(&self, mut read: impl FnMut(&M) -> Result<T, E>) -> Result<Vec<T>, E> {
+        if self.is_cut_off.load(Ordering::Acquire) {
+            return Ok(vec![read(&M::inactive(self.settings.clone()))?]);
+        }
         self.all().iter().map(|machine| machine.read(&mut read)).collect()
     }
 
