@@ -133,6 +133,7 @@ pub(super) fn append(
         first_error: None,
         leaders: BTreeSet::new(),
         bytes: batches(request).map(<[u8]>::len).sum(),
+        batch_count: batches(request).count(),
     };
     let mut checked = Vec::with_capacity(request.topic_data.len());
     for data in &request.topic_data {
@@ -202,6 +203,7 @@ struct Produce<'p> {
     leaders: BTreeSet<i32>,
     /// Of all batches of the request.
     bytes: usize,
+    batch_count: usize,
 }
 
 /// A batch that is ready for its partition.
@@ -290,7 +292,9 @@ impl<'p> Produce<'p> {
         let mut rules = partition.produce_rules(self.context.now_ms);
         rules.zstd_allowed = self.context.version >= ZSTD_SINCE;
         if self.context.is_on_worker() {
-            let share = records.len().saturating_mul(LIGHT_INFLATED_BYTES_MAX / self.bytes.max(1));
+            // The even share keeps a small batch that compresses well from making the request heavy.
+            let by_size = records.len().saturating_mul(LIGHT_INFLATED_BYTES_MAX / self.bytes.max(1));
+            let share = by_size.max(LIGHT_INFLATED_BYTES_MAX / self.batch_count.max(1));
             rules.limits.batch_bytes_max = rules.limits.batch_bytes_max.min(share);
         }
         let batch = validate_produce(records, &rules);
