@@ -1,7 +1,7 @@
 //! CreateAcls and DeleteAcls. The caller has authorized the request.
 
 use core::net::IpAddr;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_metadata::MetadataRecord;
 use klamm_metadata::acl_filter::AclFilter;
@@ -20,6 +20,13 @@ use crate::state::{Controller, Decision, Step};
 
 /// Code of the resource type of which there is only one resource.
 const CLUSTER: i8 = 4;
+/// The pattern type of filters that also find prefixes and `*`.
+const MATCH: i8 = 2;
+/// The filters of one request may be compared with all ACLs this often, and with [`COMPARISONS_BASE`] ACLs more.
+const FULL_SEARCHES_MAX: usize = 16;
+const COMPARISONS_BASE: usize = 1_000_000;
+/// ACLs that one answer lists, repetitions included.
+const LISTED_MAX: usize = 10 * RECORDS_PER_DECISION_MAX;
 const CLUSTER_NAME: &str = "kafka-cluster";
 
 impl Controller {
@@ -68,17 +75,34 @@ impl Controller {
     pub fn delete_acls(&self, request: &DeleteAclsRequest<'_>) -> Decision<DeleteAclsResponse<'static>> {
         let mut deleted = BTreeSet::new();
         let mut filter_results = Vec::new();
+        let all: Vec<_> = self.image.acls.iter().collect();
+        let mut by_name: BTreeMap<&str, Vec<_>> = BTreeMap::new();
+        for &(id, entry) in &all {
+            by_name.entry(&*entry.resource_name).or_default().push((id, entry));
+        }
+        let (mut comparisons_left, mut listed) = (COMPARISONS_BASE + FULL_SEARCHES_MAX * all.len(), 0);
         for filter in &request.filters {
             let filter = AclFilter::from(filter);
-            let found = self.image.acls.iter().filter(|(_, entry)| filter.matches(entry));
-            let found: Vec<_> = found.collect();
-            let result = check_deletion(&filter, deleted.len() + found.len());
+            let candidates = match filter.resource_name.filter(|_| filter.pattern_type != MATCH) {
+                _ if !filter.is_known() => &[][..],
+                Some(name) => by_name.get(name).map_or(&[][..], Vec::as_slice),
+                None => &all[..],
+            };
+            let mut found = Vec::new();
+            let result = if candidates.len() > comparisons_left || listed > LISTED_MAX {
+                Err(invalid("the request has too many wide filters; send this one in another request"))
+            } else {
+                comparisons_left -= candidates.len();
+                found.extend(candidates.iter().copied().filter(|(_, entry)| filter.matches(entry)));
+                check_deletion(&filter, deleted.len() + found.len())
+            };
             let (error_code, error_message) = error_fields(&result);
             let matching_acls = match result {
                 Ok(()) => found.iter().map(|(_, entry)| matching(entry)).collect(),
                 Err(_) => Vec::new(),
             };
             if !error_code.is_error() {
+                listed += found.len();
                 deleted.extend(found.iter().map(|(id, _)| **id));
             }
             filter_results.push(DeleteAclsFilterResult { error_code, error_message, matching_acls });
