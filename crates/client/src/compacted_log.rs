@@ -64,7 +64,7 @@ pub struct CompactedLog {
 struct Progress {
     /// The offset behind the last applied batch of each partition that has one.
     positions: Offsets,
-    /// Why the last call of `follow` has ended, if no further call can get past it.
+    /// Why the last call of `follow` has ended, if a batch was the cause.
     failure: Option<CompactedLogError>,
 }
 
@@ -116,8 +116,8 @@ pub enum CompactedLogError {
 }
 
 impl CompactedLogError {
-    /// Whether the topic's content is the cause, so that reading it again fails in the same way.
-    pub fn is_of_content(&self) -> bool {
+    /// Whether a batch is the cause, which no reader gets past until it is read intact and applied.
+    fn is_of_content(&self) -> bool {
         matches!(self, Self::Damaged { .. } | Self::NotApplied(_))
     }
 }

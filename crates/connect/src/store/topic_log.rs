@@ -134,9 +134,8 @@ async fn follow(mut log: CompactedLog, partitions: usize, mut apply: Apply) {
     };
     loop {
         let error = log.follow(partitions, &mut replay).await;
-        if error.is_of_content() {
-            return tracing::error!("an internal topic is no longer read: {error}");
-        }
+        // Nothing behind a damaged batch is applied, and readers of the store get the reason meanwhile. The
+        // damage may be of one answer or of one replica, so the batch is fetched again.
         tracing::error!("an internal topic cannot be read, retrying: {error}");
         sleep(RETRY_PAUSE_MAX).await;
     }
