@@ -4,7 +4,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use klamm_client::{
-    AdminError, ConfigError, ConsumeError, DeliveryError, ErrorCode, RecordError, SendError, TransactionError,
+    AdminError, ConfigError, ConsumeError, DeliveryError, ErrorCode, RecordError, SendError, TopicPartition,
+    TransactionError,
 };
 
 use crate::error::{OperatorError, TaskError, TopologyError};
@@ -40,6 +41,19 @@ pub enum StreamsError {
     /// The thread's tasks may have gone to other members before it could commit.
     #[error("the stream thread is fenced from its group")]
     Fenced,
+    /// With exactly-once, the group's offset is below one that this thread has committed.
+    #[error(
+        "this thread has committed offset {committed} of {partition}, and the group now has {found:?}: the brokers have lost the commit, or the offsets were reset. Going on would process records twice; start the instance again to accept that"
+    )]
+    #[non_exhaustive]
+    OffsetLost {
+        /// The input partition.
+        partition: TopicPartition,
+        /// The offset that the thread has committed.
+        committed: i64,
+        /// The offset that the coordinator has.
+        found: Option<i64>,
+    },
     /// Another instance failed and answered with [`FailureResponse::ShutDownApplication`].
     #[error("{0}")]
     ShutdownRequested(String),

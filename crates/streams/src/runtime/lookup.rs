@@ -24,9 +24,6 @@ pub(super) enum Role {
     Standby,
 }
 
-/// The offsets that a thread has committed last since it joined its group.
-pub(super) type OwnCommits = BTreeMap<TopicPartition, i64>;
-
 #[derive(Default)]
 pub(super) struct Lookup {
     pub tasks: BTreeMap<TaskId, Role>,
@@ -90,16 +87,6 @@ impl Lookup {
         }
         let idle = self.tasks.keys().find(|task| plan.inputs(**task, &self.counts).is_empty());
         idle.map_or(Ok(()), |task| Err(unknown(format!("the input of task {task}"))))
-    }
-
-    /// Returns a partition whose offset is below the thread's own last commit, and that commit.
-    pub(super) fn behind(&self, plan: &Plan, own: &OwnCommits) -> Option<(TopicPartition, i64)> {
-        let active = self.tasks.iter().filter(|(_, role)| **role == Role::Active);
-        active.flat_map(|(task, _)| plan.inputs(*task, &self.counts)).find_map(|partition| {
-            let offset = *own.get(&partition)?;
-            let found = self.committed.get(&partition);
-            found.is_none_or(|found| found.offset < offset).then_some((partition, offset))
-        })
     }
 
     /// Returns the partition that a store is restored from, and the offset up to which. An input topic

@@ -12,6 +12,7 @@ mod error;
 mod globals;
 mod lookup;
 mod metrics;
+mod own_commits;
 mod plan;
 mod queries;
 mod rates;

@@ -17,6 +17,7 @@ use crate::limits::{LOOKUP_INTERVAL, RETRY_PAUSE};
 use crate::runtime::active::Active;
 use crate::runtime::application::Application;
 use crate::runtime::lookup::{Lookup, Role};
+use crate::runtime::own_commits::Behind;
 use crate::runtime::state_dir::TaskStores;
 use crate::runtime::{RestoreStage, StreamsError};
 use crate::task::{TaskGraph, TaskId};
@@ -98,12 +99,7 @@ impl StreamThread {
             }
             found => Rc::new(found?),
         };
-        if let Some((partition, offset)) = lookup.behind(&self.plan, &self.own_commits) {
-            tracing::warn!(
-                thread = self.name, %partition, offset, found = ?lookup.committed.get(&partition).map(|it| it.offset),
-                "the coordinator has an offset below this thread's last commit; joining the group again"
-            );
-            self.member.iter().for_each(StreamsMember::resign);
+        if !self.believes(&lookup)? {
             return Ok(());
         }
         let Application { topology, config, dir, .. } = &*self.application;
@@ -126,6 +122,26 @@ impl StreamThread {
             active.has_new_inputs = self.plan.inputs(*task, &lookup.counts).len() > active.inputs.len();
         }
         Ok(())
+    }
+
+    /// Compares the offsets with the thread's own commits. A coordinator with lower ones may be deposed, so
+    /// the thread joins its group again before it takes a commit for lost.
+    fn believes(&mut self, lookup: &Lookup) -> Result<bool, StreamsError> {
+        self.own_commits.note_topics(&lookup.topic_ids);
+        let active = lookup.tasks.iter().filter(|(_, role)| **role == Role::Active);
+        let inputs = active.flat_map(|(task, _)| self.plan.inputs(*task, &lookup.counts));
+        let behind = self.own_commits.behind(inputs, &lookup.committed);
+        let Some(Behind { partition, committed, found }) = behind else { return Ok(true) };
+        tracing::warn!(thread = self.name, %partition, committed, found, "the group's offset is below this thread's last commit");
+        if !self.own_commits.has_rejoined {
+            self.member.iter().for_each(StreamsMember::resign);
+            return Ok(false);
+        }
+        if self.application.config.is_exactly_once() {
+            return Err(StreamsError::OffsetLost { partition, committed, found });
+        }
+        self.own_commits.forget();
+        Ok(true)
     }
 
     /// Initializes the processors of a restored task and begins to read its input.

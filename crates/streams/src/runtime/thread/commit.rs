@@ -74,7 +74,7 @@ impl StreamThread {
                 self.member.iter().filter(|_| error.is_recoverable()).for_each(|member| member.resign());
                 return Err(error);
             }
-            self.own_commits.extend(offsets.into_iter().map(|(partition, it)| (partition, it.offset)));
+            self.own_commits.note(offsets);
             self.active.values_mut().for_each(Active::note_committed);
             self.retry_pause = Duration::ZERO;
             self.totals.commits += 1;

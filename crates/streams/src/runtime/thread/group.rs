@@ -64,8 +64,7 @@ impl StreamThread {
                         thread = self.name,
                         "fenced from the group; discarding uncommitted work and rejoining"
                     );
-                    // An operator may reset the offsets of a group that has no members.
-                    self.own_commits.clear();
+                    self.own_commits.has_rejoined = true;
                     self.assigned = None;
                     self.roll_back().await?;
                     self.member.iter().for_each(StreamsMember::rejoin);

@@ -7,7 +7,7 @@
 //! - After any doubt about a commit, all running tasks are dropped with their unsaved changes and
 //!   start again from the committed offsets.
 //! - Heartbeats, commits and look-ups go to one coordinator. After a failed commit the thread leaves its
-//!   group and joins again, and it starts no task below an offset that it has committed as this member.
+//!   group and joins again, and with exactly-once it starts no task below an offset that it has committed.
 
 mod assignment;
 mod commit;
@@ -28,8 +28,9 @@ use super::StreamsError;
 use super::active::{Active, Input};
 use super::application::Application;
 use super::globals::Globals;
-use super::lookup::{Lookup, OwnCommits, Role};
+use super::lookup::{Lookup, Role};
 use super::metrics::Totals;
+use super::own_commits::OwnCommits;
 use super::plan::Plan;
 use super::rates::Rates;
 use super::restore::Restorer;
@@ -102,7 +103,7 @@ impl StreamThread {
             member: None,
             obstacle: None,
             lookup: JoinSet::new(),
-            own_commits: OwnCommits::new(),
+            own_commits: OwnCommits::default(),
             purge: JoinSet::new(),
             last: Times { commit: now, purge: now, housekeeping: now, report: None, lookup: None },
 

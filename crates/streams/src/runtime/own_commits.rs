@@ -1,0 +1,80 @@
+//! The offsets that a thread has committed, as a floor for those that a coordinator tells it later.
+//!
+//! Stores are restored to the end of their changelogs. A task that read its input from a lower offset than
+//! its last commit would therefore process records twice.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use klamm_client::{GroupOffset, TopicPartition};
+
+#[derive(Default)]
+pub(super) struct OwnCommits {
+    offsets: BTreeMap<TopicPartition, i64>,
+    /// The ids that the topics had at the last look-up.
+    topic_ids: BTreeMap<Arc<str>, String>,
+    /// Whether the thread has left its group since its last commit. A coordinator that knows its new
+    /// membership knows that commit too, unless the commit is lost.
+    pub has_rejoined: bool,
+}
+
+/// A partition whose offset at the coordinator is below the thread's own commit.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Behind {
+    pub partition: TopicPartition,
+    pub committed: i64,
+    pub found: Option<i64>,
+}
+
+impl OwnCommits {
+    pub(super) fn note(&mut self, offsets: BTreeMap<TopicPartition, GroupOffset>) {
+        self.offsets.extend(offsets.into_iter().map(|(partition, it)| (partition, it.offset)));
+        self.has_rejoined = false;
+    }
+
+    pub(super) fn forget(&mut self) {
+        self.offsets.clear();
+    }
+
+    /// Forgets the offsets of topics that were deleted or created anew.
+    pub(super) fn note_topics(&mut self, ids: &BTreeMap<Arc<str>, String>) {
+        self.offsets.retain(|partition, _| ids.get(&partition.topic) == self.topic_ids.get(&partition.topic));
+        self.topic_ids.clone_from(ids);
+    }
+
+    /// Returns the first of the inputs for which the coordinator has told too low an offset, or none.
+    pub(super) fn behind(
+        &self,
+        mut inputs: impl Iterator<Item = TopicPartition>,
+        told: &BTreeMap<TopicPartition, GroupOffset>,
+    ) -> Option<Behind> {
+        inputs.find_map(|partition| {
+            let committed = *self.offsets.get(&partition)?;
+            let found = told.get(&partition).map(|told| told.offset);
+            (found < Some(committed)).then_some(Behind { partition, committed, found })
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_commit_is_a_floor_until_its_topic_is_created_anew() {
+        let partition = TopicPartition::new("t", 0);
+        let at = |offset| BTreeMap::from([(partition.clone(), GroupOffset::new(offset))]);
+        let ids = |id: &str| BTreeMap::from([(Arc::<str>::from("t"), id.to_owned())]);
+        let found = |own: &OwnCommits, told: BTreeMap<TopicPartition, GroupOffset>| {
+            own.behind([partition.clone()].into_iter(), &told).map(|behind| behind.found)
+        };
+        let mut own = OwnCommits::default();
+        own.note_topics(&ids("first"));
+        own.note(at(7));
+        own.note_topics(&ids("first"));
+        assert_eq!([7, 8, 6].map(|offset| found(&own, at(offset))), [None, None, Some(Some(6))]);
+        assert_eq!(found(&own, BTreeMap::new()), Some(None));
+        own.note_topics(&ids("second"));
+        assert_eq!(found(&own, BTreeMap::new()), None);
+    }
+}
