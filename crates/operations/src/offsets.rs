@@ -1,9 +1,11 @@
-//! The offsets of a group. Share groups have requests of their own, and look like any other group here.
+//! The offsets of partitions and of groups. Share groups have requests of their own, and look like any other
+//! group here.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use klamm_client::{Admin, GroupOffset, Outcomes, TopicPartition};
+use klamm_client::{Admin, GroupOffset, IsolationLevel, OffsetSpec, Outcomes, TopicPartition};
 
+use crate::error::all;
 use crate::lag::Progress;
 use crate::{Error, Operation};
 
@@ -12,6 +14,26 @@ const SHARE: &str = "share";
 
 /// An offset for each partition.
 pub type Offsets = BTreeMap<TopicPartition, i64>;
+
+/// Looks offsets up to act on them, so the refusal of one partition fails the call. A partition is left out
+/// if it has no such offset, as for a time after its last record.
+#[inline(never)]
+pub fn look_up<'a>(
+    admin: &'a Admin,
+    partitions: &[TopicPartition],
+    spec: OffsetSpec,
+    isolation: IsolationLevel,
+) -> Operation<'a, Offsets> {
+    let mut specs = BTreeMap::new();
+    specs.extend(partitions.iter().map(|partition| (partition.clone(), spec)));
+    Box::pin(async move {
+        let listed = all(admin.list_offsets(&specs, isolation).await?, ToString::to_string)?;
+        let mut offsets = Offsets::new();
+        offsets
+            .extend(listed.into_iter().filter_map(|(partition, listed)| Some((partition, listed.offset?))));
+        Ok(offsets)
+    })
+}
 
 /// A group whose offsets are looked at or changed.
 #[derive(Clone, Copy)]

@@ -1,12 +1,9 @@
 //! Plans a reset of a group's offsets. [`GroupOffsets::alter`](crate::offsets::GroupOffsets::alter) carries
 //! the plan out.
 
-use std::collections::BTreeMap;
-
 use klamm_client::{Admin, IsolationLevel, OffsetSpec, TopicPartition};
 
-use crate::error::all;
-use crate::offsets::Offsets;
+use crate::offsets::{Offsets, look_up};
 use crate::{Error, Operation};
 
 /// What the offsets are reset to.
@@ -75,11 +72,12 @@ pub fn prepare<'a>(
     committed: &'a Offsets,
 ) -> Operation<'a, Vec<Reset>> {
     Box::pin(async move {
-        let earliest = list_offsets(admin, partitions, OffsetSpec::Earliest).await?;
-        let latest = list_offsets(admin, partitions, OffsetSpec::Latest).await?;
+        let list = |spec| look_up(admin, partitions, spec, IsolationLevel::ReadUncommitted);
+        let earliest = list(OffsetSpec::Earliest).await?;
+        let latest = list(OffsetSpec::Latest).await?;
         let at_time = match *target {
             // Negative timestamps have special meanings in ListOffsets: -1 would be the end.
-            Target::Time(ms) => list_offsets(admin, partitions, OffsetSpec::Timestamp(ms.max(0))).await?,
+            Target::Time(ms) => list(OffsetSpec::Timestamp(ms.max(0))).await?,
             _ => Offsets::new(),
         };
         let states = partitions.iter().map(|partition| PartitionState {
@@ -91,20 +89,6 @@ pub fn prepare<'a>(
         });
         plan(target, states.collect())
     })
-}
-
-async fn list_offsets(
-    admin: &Admin,
-    partitions: &[TopicPartition],
-    spec: OffsetSpec,
-) -> Result<Offsets, Error> {
-    let mut specs = BTreeMap::new();
-    specs.extend(partitions.iter().map(|partition| (partition.clone(), spec)));
-    let listed =
-        all(admin.list_offsets(&specs, IsolationLevel::ReadUncommitted).await?, ToString::to_string)?;
-    let mut offsets = Offsets::new();
-    offsets.extend(listed.into_iter().filter_map(|(partition, listed)| Some((partition, listed.offset?))));
-    Ok(offsets)
 }
 
 /// Returns the plan in order of topic and partition. Offsets stay within what the partitions hold. Fails if

@@ -16,7 +16,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 pub(crate) use self::history::{History, Series};
-pub(crate) use self::offsets::{Offsets, led_partitions, list_offsets, require_offsets};
+pub(crate) use self::offsets::{Offsets, led_partitions, list_offsets};
 pub(crate) use self::sample::{Sample, TopicSample};
 use crate::limits::{HISTORY, UNWATCHED_PAUSE_FACTOR, topic_list_life};
 use crate::problem::{Result, only};

@@ -26,19 +26,3 @@ pub(crate) async fn list_offsets(
     }
     Ok(offsets)
 }
-
-/// Looks offsets up to act on them, so a partition's error fails the call. A time after a partition's last
-/// record gives no offset.
-pub(crate) async fn require_offsets(
-    admin: &Admin,
-    partitions: &[TopicPartition],
-    spec: OffsetSpec,
-    isolation: IsolationLevel,
-) -> Result<Offsets> {
-    let specs = partitions.iter().map(|partition| (partition.clone(), spec)).collect();
-    let mut offsets = Offsets::new();
-    for (partition, listed) in admin.list_offsets(&specs, isolation).await? {
-        offsets.extend(listed?.offset.map(|offset| (partition, offset)));
-    }
-    Ok(offsets)
-}

@@ -8,10 +8,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 use klamm_client::{Consumer, Event, OffsetSpec, Records, StartAt, Topic, TopicPartition};
+use klamm_operations::offsets::look_up;
 
 use super::query::{Query, Row, read_cursor, write_cursor};
 use super::{SHORT_WAIT_MS, consumer, oversize_note};
-use crate::cluster::require_offsets;
 use crate::http::Visit;
 use crate::limits::{PAGE_ROWS, SEARCH_TIME};
 use crate::problem::Result;
@@ -74,7 +74,7 @@ pub(crate) async fn search(visit: &Visit, topic: &Topic) -> Result<Found> {
 impl Search {
     async fn position(&mut self, visit: &Visit, topic: &str) -> Result<()> {
         let (fields, partitions, isolation) = (&visit.fields, &self.query.partitions, self.query.isolation);
-        let list = |spec| require_offsets(&visit.cluster.admin, partitions, spec, isolation);
+        let list = |spec| look_up(&visit.cluster.admin, partitions, spec, isolation);
         let (starts, ends) = (list(OffsetSpec::Earliest).await?, list(OffsetSpec::Latest).await?);
         let positions = match fields.get("from") {
             _ if fields.has("cursor") => read_cursor(topic, fields.get("cursor"))?,

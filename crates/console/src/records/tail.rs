@@ -3,12 +3,13 @@
 use std::collections::VecDeque;
 
 use klamm_client::{Consumer, Event, OffsetSpec, StartAt};
+use klamm_operations::offsets::look_up;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::query::{Query, Row, read_cursor, write_cursor};
 use super::{consumer, oversize_note};
-use crate::cluster::{Offsets, require_offsets};
+use crate::cluster::Offsets;
 use crate::http::Visit;
 use crate::limits::{PAGE_ROWS, TAIL_BYTES_MAX, TAIL_INTERVAL, TAILS_MAX};
 use crate::problem::{Problem, Result};
@@ -82,8 +83,7 @@ impl Tail {
 
     async fn seek(&mut self, wanted: Offsets) -> Result<()> {
         let (admin, query) = (self.consumer.admin(), &self.query);
-        self.positions =
-            require_offsets(&admin, &query.partitions, OffsetSpec::Latest, query.isolation).await?;
+        self.positions = look_up(&admin, &query.partitions, OffsetSpec::Latest, query.isolation).await?;
         for (partition, end) in &mut self.positions {
             *end = wanted.get(partition).map_or(*end, |offset| (*offset).min(*end));
         }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use klamm_client::{Admin, IsolationLevel, OffsetSpec, StartAt, TopicPartition};
+use klamm_operations::offsets::look_up;
 
 use crate::advice::sort_out;
 use crate::consume::position::Position;
@@ -80,8 +81,7 @@ async fn list(
     spec: OffsetSpec,
     isolation_level: IsolationLevel,
 ) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
-    let specs = partitions.iter().map(|partition| (partition.clone(), spec)).collect();
-    let (listed, refused) = sort_out(admin.list_offsets(&specs, isolation_level).await?, ToString::to_string);
-    refused?;
-    Ok(listed.into_iter().map(|(partition, listed)| (partition, listed.offset.unwrap_or(0))).collect())
+    let mut offsets = look_up(admin, partitions, spec, isolation_level).await?;
+    partitions.iter().for_each(|partition| _ = offsets.entry(partition.clone()).or_insert(0));
+    Ok(offsets)
 }

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 
 use clap::Subcommand;
 use klamm_client::{Admin, IsolationLevel, OffsetSpec, TopicPartition};
+use klamm_operations::offsets::look_up;
 
-use crate::advice::sort_out;
 use crate::failure::Failure;
 
 /// List, describe and reset Streams applications
@@ -36,12 +36,9 @@ async fn offsets(
     topics: &[&String],
     spec: OffsetSpec,
 ) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
-    let mut specs = BTreeMap::new();
+    let mut partitions = Vec::new();
     for topic in admin.describe_topics(topics).await?.into_iter().filter_map(|(_, topic)| topic.ok()) {
-        specs.extend(topic.partitions.iter().map(|it| (TopicPartition::new(&topic.name, it.index), spec)));
+        partitions.extend(topic.partitions.iter().map(|it| TopicPartition::new(&topic.name, it.index)));
     }
-    let (listed, refused) =
-        sort_out(admin.list_offsets(&specs, IsolationLevel::ReadUncommitted).await?, ToString::to_string);
-    refused?;
-    Ok(listed.into_iter().filter_map(|(partition, listed)| Some((partition, listed.offset?))).collect())
+    Ok(look_up(admin, &partitions, spec, IsolationLevel::ReadUncommitted).await?)
 }

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use klamm_client::{Admin, IsolationLevel, OffsetSpec, TopicPartition};
 use klamm_config::text;
+use klamm_operations::offsets::look_up;
 use klamm_operations::time::{now_ms, parse_time};
 use serde_json::{Value, json};
 
@@ -150,11 +151,11 @@ async fn list(
     partitions: impl Iterator<Item = TopicPartition>,
     spec: OffsetSpec,
 ) -> Result<BTreeMap<TopicPartition, Option<i64>>, Failure> {
-    let specs = partitions.map(|partition| (partition, spec)).collect();
-    let outcomes = admin.list_offsets(&specs, IsolationLevel::ReadUncommitted).await?;
-    let (listed, refused) = sort_out(outcomes, ToString::to_string);
-    refused?;
-    Ok(listed.into_iter().map(|(partition, listed)| (partition, listed.offset)).collect())
+    let partitions: Vec<_> = partitions.collect();
+    let found = look_up(admin, &partitions, spec, IsolationLevel::ReadUncommitted).await?;
+    let mut offsets = BTreeMap::new();
+    offsets.extend(partitions.iter().map(|partition| (partition.clone(), found.get(partition).copied())));
+    Ok(offsets)
 }
 
 async fn ranges(
