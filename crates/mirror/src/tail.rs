@@ -62,7 +62,11 @@ pub(crate) async fn list_offsets(
     if partitions.is_empty() {
         return Ok(Offsets::new());
     }
-    let specs = partitions.iter().map(|partition| (partition.clone(), spec)).collect();
+    let mut specs = BTreeMap::new();
+    specs.extend(partitions.iter().map(|partition| (partition.clone(), spec)));
     let listed = admin.list_offsets(&specs, isolation).await.context("cannot list offsets")?;
-    Ok(listed.into_iter().filter_map(|(partition, found)| Some((partition, found.ok()?.offset?))).collect())
+    let mut offsets = Offsets::new();
+    offsets
+        .extend(listed.into_iter().filter_map(|(partition, found)| Some((partition, found.ok()?.offset?))));
+    Ok(offsets)
 }

@@ -24,8 +24,8 @@ pub(crate) async fn read_catalog(connection: &Connection) -> Result<Catalog, Fai
     let mut consumer = Consumer::new(config).context(what)?;
     let (found, missing) = sort_out(consumer.admin().describe_topics([METADATA_TOPIC]).await?, |_| what());
     missing?;
-    let mut open: BTreeSet<i32> =
-        found.iter().flat_map(|(_, topic)| topic.partitions.iter()).map(|it| it.index).collect();
+    let mut open = BTreeSet::<i32>::new();
+    open.extend(found.iter().flat_map(|(_, topic)| topic.partitions.iter()).map(|it| it.index));
     let all = open.iter().map(|index| (TopicPartition::new(METADATA_TOPIC, *index), StartAt::Earliest));
     consumer.assign(all).context(what)?;
     let mut catalog = Catalog::default();

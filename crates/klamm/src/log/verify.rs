@@ -142,7 +142,8 @@ async fn offsets(
     partitions: &BTreeMap<TopicPartition, TopicIdPartition>,
     spec: OffsetSpec,
 ) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
-    let asked = partitions.keys().map(|name| (name.clone(), spec)).collect();
+    let mut asked = BTreeMap::new();
+    asked.extend(partitions.keys().map(|name| (name.clone(), spec)));
     let listed = admin.list_offsets(&asked, IsolationLevel::ReadUncommitted).await?;
     let (found, missing) = sort_out(listed, |name| format!("partition {name}"));
     missing.map(|()| found.into_iter().map(|(name, at)| (name, at.offset.unwrap_or(0))).collect())
@@ -196,6 +197,7 @@ impl Remote<'_> {
 }
 
 fn keep_unlisted(folders: &mut Vec<String>, log: &RemoteLog) {
-    let listed: BTreeSet<_> = log.segments().map(|(segment, _)| segment.id).collect();
+    let mut listed = BTreeSet::new();
+    listed.extend(log.segments().map(|(segment, _)| segment.id));
     folders.retain(|name| parse_segment_folder(name).is_none_or(|(_, id)| !listed.contains(&id)));
 }

@@ -102,7 +102,8 @@ impl DeleteRecords {
         let ranges = ranges(&admin, wanted.keys()).await?;
         let plan = plan(&wanted, &ranges)?;
         if self.execute && !plan.is_empty() {
-            let before = plan.iter().map(|d| (d.partition.clone(), Some(d.keeps_from))).collect();
+            let mut before = BTreeMap::new();
+            before.extend(plan.iter().map(|d| (d.partition.clone(), Some(d.keeps_from))));
             sort_out(admin.delete_records(&before).await?, ToString::to_string).1?;
         }
         let mut output = Output::stdout();
@@ -168,7 +169,9 @@ async fn ranges(
         let end = end.get(&partition).copied().flatten();
         Some((partition, (first?, end?)))
     };
-    Ok(first.into_iter().filter_map(range).collect())
+    let mut ranges = BTreeMap::new();
+    ranges.extend(first.into_iter().filter_map(range));
+    Ok(ranges)
 }
 
 /// The partitions that lose anything. An offset behind the end is a slip, and is refused.

@@ -87,10 +87,13 @@ impl Offsets {
             true => IsolationLevel::ReadCommitted,
             false => IsolationLevel::ReadUncommitted,
         };
-        let specs = partitions.iter().map(|partition| (partition.clone(), spec)).collect();
+        let mut specs = BTreeMap::new();
+        specs.extend(partitions.iter().map(|partition| (partition.clone(), spec)));
         let (listed, refused) = sort_out(admin.list_offsets(&specs, level).await?, ToString::to_string);
         refused?;
-        Ok(listed.into_iter().map(|(name, found)| (name, (found.offset, found.timestamp_ms))).collect())
+        let mut offsets = BTreeMap::new();
+        offsets.extend(listed.into_iter().map(|(name, found)| (name, (found.offset, found.timestamp_ms))));
+        Ok(offsets)
     }
 
     fn print_range(

@@ -25,8 +25,8 @@ impl Tiers {
         if topics.is_empty() {
             return tiers;
         }
-        let leaders: BTreeSet<i32> =
-            topics.iter().flat_map(|topic| topic.partitions.iter()).filter_map(|it| it.leader).collect();
+        let mut leaders = BTreeSet::<i32>::new();
+        leaders.extend(topics.iter().flat_map(|topic| topic.partitions.iter()).filter_map(|it| it.leader));
         for leader in leaders {
             let directories = admin.describe_log_dirs(leader).await;
             let directories =

@@ -72,7 +72,9 @@ pub(super) async fn describe(
         let checked = site.check(result.error_code).context("the topic's settings cannot be read");
         (result.resource_name.into_owned(), checked.map(|()| configs.collect()))
     };
-    Ok(response.results.into_iter().map(read).collect())
+    let mut described = BTreeMap::new();
+    described.extend(response.results.into_iter().map(read));
+    Ok(described)
 }
 
 pub(super) async fn describe_one(site: &Site, topic: &str) -> Result<Configs, Error> {
@@ -153,7 +155,9 @@ impl Mirror {
                 && self.is_copied(name, source)
                 && known.is_some_and(|setting| setting.parse(&config.value).is_ok())
         });
-        wanted.map(|(name, config)| (name.clone(), config.value.clone())).collect()
+        let mut configs = BTreeMap::new();
+        configs.extend(wanted.map(|(name, config)| (name.clone(), config.value.clone())));
+        configs
     }
 
     fn is_copied(&self, name: &str, source: &Configs) -> bool {

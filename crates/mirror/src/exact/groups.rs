@@ -106,7 +106,9 @@ impl Site {
                 |code| Error::new(format!("{} answered {code} about group {}", self.name(), group.group_id));
             (group.group_id.to_string(), offsets(group).map_err(refused))
         };
-        Ok(response.groups.iter().map(read).collect())
+        let mut offsets = BTreeMap::new();
+        offsets.extend(response.groups.iter().map(read));
+        Ok(offsets)
     }
 
     /// Commits offsets of copies. The target refuses those whose mirror epoch is stale, and stores the others

@@ -48,7 +48,8 @@ pub(super) async fn date(
     all: &mut BTreeMap<TopicPartition, Progress>,
 ) -> Result<Vec<String>, Error> {
     all.values_mut().for_each(|it| it.lag_ms = (it.lag() == 0).then_some(0));
-    let mut open: BTreeMap<_, _> = all.iter_mut().filter(|(_, it)| it.lag() > 0).collect();
+    let mut open = BTreeMap::new();
+    open.extend(all.iter_mut().filter(|(_, it)| it.lag() > 0));
     let starts: Vec<_> =
         open.iter().map(|(&name, it)| (name.clone(), StartAt::Offset(it.position))).collect();
     consumer.assign(starts).context("cannot read the source")?;
