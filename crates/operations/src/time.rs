@@ -78,8 +78,13 @@ pub fn parse_duration(text: &str) -> Result<i64, ParseError> {
 }
 
 fn parse_span(text: &str) -> Option<i64> {
-    // A time of day would be read as a duration.
-    let span = text.parse::<Span>().ok().filter(|span| !span.is_negative() && !text.contains(':'))?;
+    // A time of day would be read as a duration, and the thousands of 604,800s or 604.800s as a fraction.
+    let has_thousands =
+        text.split('.').skip(1).any(|rest| rest.bytes().take_while(u8::is_ascii_digit).count() == 3);
+    if has_thousands || text.contains([':', ',']) {
+        return None;
+    }
+    let span = text.parse::<Span>().ok().filter(|span| !span.is_negative())?;
     let duration = span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
     duration.as_millis().try_into().ok().filter(|_| duration.subsec_nanos() % 1_000_000 == 0)
 }
@@ -223,6 +228,9 @@ mod tests {
             "P1H",
             "P1M",
             "5us",
+            "3,600s",
+            "604.800s",
+            "PT1,5S",
             "14:00:00",
             "99999999999999999999s",
             "9999999999999999w",
