@@ -1,5 +1,7 @@
 //! `klamm broker decommission`.
 
+use std::time::Duration;
+
 use clap::Args;
 use klamm_client::Admin;
 use klamm_operations::Error;
@@ -9,6 +11,10 @@ use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::partition::moving;
+use crate::progress_line::ProgressLine;
+
+/// How often the progress line is drawn.
+const LOOK: Duration = Duration::from_millis(250);
 
 const EXAMPLES: &str = "\
 Without --execute nothing is changed: it says what would be moved. With it the
@@ -92,7 +98,15 @@ impl Decommission {
             output.line(format!("stop the process of broker {} now; waiting for it to be gone", self.id))?;
             output.flush()?;
         }
-        decommission::unregister(admin, self.id).await?;
+        let mut line = ProgressLine::new(true);
+        let mut unregistered = decommission::unregister(admin, self.id);
+        loop {
+            match tokio::time::timeout(LOOK, &mut unregistered).await {
+                Ok(result) => break result?,
+                Err(_) => line.show(|| format!("broker {} still runs", self.id)),
+            }
+        }
+        drop(line);
         output.line(format!("broker {} is unregistered", self.id))?;
         output.flush()
     }
