@@ -48,8 +48,12 @@ fn a_crate_has_one_test_executable_and_no_test_stands_outside_of_it() {
             main.contains(&format!("mod {name};"))
                 || manifest.contains(&format!("[[test]]\nname = \"{name}\""))
         };
-        broken
-            .extend(names.iter().filter(|name| !is_run(name)).map(|name| format!("{}: {name}", member.name)));
+        broken.extend(
+            names
+                .iter()
+                .filter(|name| *name != "main" && !is_run(name))
+                .map(|name| format!("{}: {name}", member.name)),
+        );
     }
     assert_none(broken, "the tests of a crate are modules of its tests/main.rs");
 }
