@@ -15,8 +15,8 @@ pub(crate) fn list(json: &Path) -> Result<BTreeSet<String>> {
     let lines = api.items().map(|item| shorten(&item.to_string()));
     // A trait that a type lacks is no promise.
     let is_promise = |line: &String| {
-        !(line.starts_with("impl") && line.contains(" !"))
-            && !UNSTABLE_MARKERS.iter().any(|it| line.contains(it))
+        let is_negative = line.starts_with("impl") && line.contains(" !");
+        !is_negative && !UNSTABLE_MARKERS.iter().any(|it| line.contains(it))
     };
     Ok(lines.filter(is_promise).collect())
 }
