@@ -23,6 +23,9 @@ pub(crate) fn list(json: &Path) -> Result<BTreeSet<String>> {
 
 /// Keeps the path of the item itself, and only the last name of every other path.
 fn shorten(line: &str) -> String {
+    if line.starts_with("pub use ") {
+        return line.to_owned();
+    }
     let mut keeps_path = !line.starts_with("impl");
     let mut short = String::new();
     for piece in line.split_inclusive(|c| !is_in_name(c) && c != ':') {

@@ -29,7 +29,9 @@ pub(crate) fn reached((library, own): Described<'_>, (inner, lines): Described<'
         }
     }
     // Implementations and shapes name their type without a path.
-    let is_reached = |line: &&String| subject(line).is_some_and(|name| exports_all || names.contains(name));
+    let is_reached = |line: &&String| {
+        subject(line).is_some_and(|name| names.contains(name)) || exports_all && line.starts_with("impl")
+    };
     reached.extend(lines.iter().filter(is_reached).cloned());
     reached
 }
