@@ -26,6 +26,7 @@ fn run(seed: u64) -> Outcome {
 const REPEATED: [u64; 8] = [10, 11, 12, 13, 14, 15, 16, 17];
 
 #[test]
+#[ignore = "takes minutes; `.ci/long slow` runs it"]
 fn a_seed_gives_the_same_trace_twice() {
     for seed in REPEATED {
         assert_eq!(run(seed), run(seed), "seed {seed}");
@@ -34,6 +35,7 @@ fn a_seed_gives_the_same_trace_twice() {
 
 /// Of clusters as well.
 #[test]
+#[ignore = "takes minutes; `.ci/long slow` runs it"]
 fn a_cluster_gives_the_same_trace_twice() {
     for shape in [Shape::Three, Shape::Five, Shape::Separate] {
         let run = || {
@@ -57,6 +59,7 @@ fn a_seed_gives_the_same_trace_in_another_process() {
 }
 
 #[test]
+#[ignore = "takes minutes; `.ci/long slow` runs it"]
 fn nothing_goes_wrong_in_a_few_seeds() {
     for seed in 0..8 {
         let outcome = run(seed);

@@ -40,7 +40,7 @@ const SETTINGS: [&str; 7] = [
 ];
 
 #[test]
-#[ignore = "takes minutes; `.ci/long limits` runs it"]
+#[ignore = "takes minutes; `.ci/long slow` runs it"]
 fn every_api_bears_its_arrays_and_strings_at_their_limits() {
     let elements = std::env::var("KLAMM_LIMITS_ELEMENTS").map_or(ELEMENTS, |text| text.parse().unwrap());
     let folder = std::env::var_os("KLAMM_LIMITS_FOLDER").map(PathBuf::from);

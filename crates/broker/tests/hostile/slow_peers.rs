@@ -26,6 +26,7 @@ fn write_until_stuck(stream: &mut TcpStream, bytes: &[u8], bytes_max: usize) -> 
 }
 
 #[test]
+#[ignore = "takes minutes; `.ci/long slow` runs it"]
 fn a_peer_that_never_reads_is_held_back_and_costs_little() {
     const PEERS: usize = 20;
     // The system's own buffers grow to megabytes, which an unoptimised broker takes seconds to fill with answers.
