@@ -273,6 +273,12 @@ impl GroupDriver {
         match event {
             GroupEvent::CoordinatorFound(found) => {
                 self.membership.coordinator_found(found.is_ok(), now);
+                if let Err(RequestError::Refused {
+                    code: code @ ErrorCode::GROUP_AUTHORIZATION_FAILED, ..
+                }) = found
+                {
+                    self.membership.fail(code);
+                }
             }
             GroupEvent::Joined(Ok(joined)) => {
                 self.counts.clear();

@@ -263,12 +263,15 @@ impl AssignedMembership {
             // The member that was here before has not been missed yet.
             ErrorCode::UNRELEASED_INSTANCE_ID => self.retry(now_ms),
             code if code.is_retriable() => self.retry(now_ms),
-            code => {
-                self.start_over();
-                self.phase = Phase::Failed;
-                self.pending.push(Action::Failed(code));
-            }
+            code => self.fail(code),
         }
+    }
+
+    /// Gives up the membership, and tells the application why.
+    pub(crate) fn fail(&mut self, code: ErrorCode) {
+        self.start_over();
+        self.phase = Phase::Failed;
+        self.pending.push(Action::Failed(code));
     }
 
     fn start_over(&mut self) {

@@ -49,6 +49,10 @@ impl GroupMember {
         either!(self, coordinator_found(found, now_ms));
     }
 
+    pub(crate) fn fail(&mut self, code: ErrorCode) {
+        either!(self, fail(code));
+    }
+
     pub(crate) fn gave_up(&mut self) {
         either!(self, gave_up());
     }

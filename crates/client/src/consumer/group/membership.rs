@@ -499,7 +499,8 @@ impl Membership {
         }
     }
 
-    fn fail(&mut self, code: ErrorCode) {
+    /// Gives up the membership, and tells the application why.
+    pub(crate) fn fail(&mut self, code: ErrorCode) {
         self.lose_everything();
         self.identity.generation = NO_GENERATION;
         self.phase = Phase::Failed;

@@ -1,6 +1,7 @@
 //! Tests that feed responses to the group side of a consumer; nothing is sent.
 
 use super::*;
+use crate::BrokerName;
 use crate::consumer::Consumer;
 use crate::consumer::group::subscription;
 
@@ -14,7 +15,12 @@ struct Member {
 
 impl Member {
     fn new() -> Self {
-        let settings = [("bootstrap.servers", "127.0.0.1:1"), ("group.id", "g")];
+        Self::with_protocol("classic")
+    }
+
+    fn with_protocol(protocol: &str) -> Self {
+        let settings =
+            [("bootstrap.servers", "127.0.0.1:1"), ("group.id", "g"), ("group.protocol", protocol)];
         let config = ConsumerConfig::from_properties(settings).expect("valid");
         let driver = GroupDriver::new("g", &config);
         let consumer = Consumer::new(config).expect("valid");
@@ -88,4 +94,21 @@ async fn no_topics_are_no_subscription() {
     member.consumer.subscribe::<&str>([]).expect("a group");
     member.act();
     assert_eq!(member.consumer.assignment(), []);
+}
+
+#[tokio::test]
+async fn a_group_that_may_not_be_described_is_reported() {
+    let (denied, passing) = (ErrorCode::GROUP_AUTHORIZATION_FAILED, ErrorCode::COORDINATOR_NOT_AVAILABLE);
+    for (protocol, code) in [("classic", denied), ("consumer", denied), ("classic", passing)] {
+        let mut member = Member::with_protocol(protocol);
+        member.consumer.subscribe(["t"]).expect("a group");
+        member.act();
+        let broker = BrokerName { id: Some(1), host: "127.0.0.1".into(), port: 1 };
+        let refusal = RequestError::Refused { broker, api: ApiKey::FindCoordinator, code };
+        member.handle(GroupEvent::CoordinatorFound(Err(refusal)));
+        member.act();
+        let notice = member.consumer.shared.state.lock().notices.pop_front();
+        let is_reported = matches!(notice, Some(Err(ConsumeError::Group { code, .. })) if code == denied);
+        assert_eq!(is_reported, code == denied, "{protocol}, {code}");
+    }
 }
