@@ -148,18 +148,18 @@ pub fn validate_and_inspect<'a>(
     check_header(&batch, rules)?;
     let source = compression(batch.header()).map_err(ProduceError::Records)?;
     let mut checks = RecordChecks::new(batch.header(), rules);
-    let mut see = |record: &Record<'_>| {
-        checks.see(&Summary::of(record));
-        inspect(record);
-    };
+    // A closure for both loops would not be inlined, and the call costs more than the look at an id.
     if source == Compression::None {
         for record in RecordIter::new(batch.header(), batch.body()) {
-            see(&record.map_err(ProduceError::Records)?);
+            let record = record.map_err(ProduceError::Records)?;
+            checks.see(&Summary::of(&record));
+            inspect(&record);
         }
     } else {
         let mut scan = Scan::new(&batch, rules.limits).map_err(ProduceError::Records)?;
         while let Some(record) = scan.next_record().map_err(ProduceError::Records)? {
-            see(&record);
+            checks.see(&Summary::of(&record));
+            inspect(&record);
         }
     }
     let checked = checks.verdict()?;

@@ -106,6 +106,7 @@ pub(crate) struct Summary {
 }
 
 impl Summary {
+    #[inline]
     pub(crate) fn of(record: &Record<'_>) -> Self {
         Self { offset: record.offset, timestamp: record.timestamp, has_key: record.key.is_some() }
     }

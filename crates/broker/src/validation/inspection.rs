@@ -53,11 +53,30 @@ impl<'i> Inspection<'i> {
     /// Looks at the next record. A missing key or value passes, since a tombstone has no schema.
     #[inline]
     pub(crate) fn see(&mut self, record: &Record<'_>) {
+        let is_plain = record.headers.is_empty()
+            && (!self.config.validates_values || self.is_plain(record.value, false))
+            && (!self.config.validates_keys || self.is_plain(record.key, true));
+        if !is_plain {
+            self.see_closely(record);
+        }
+        self.index += 1;
+    }
+
+    /// Returns whether a key or value begins with the number that has passed last.
+    #[inline]
+    fn is_plain(&self, bytes: Option<&[u8]>, is_key: bool) -> bool {
+        matches!(
+            (bytes, self.plain[usize::from(is_key)]),
+            (Some(&[0, a, b, c, d, ..]), Some(SchemaId::Id(id))) if i32::from_be_bytes([a, b, c, d]) == id
+        )
+    }
+
+    #[inline(never)]
+    fn see_closely(&mut self, record: &Record<'_>) {
         let is_faulty = self.config.validates_keys && self.refuses(record, true);
         if !is_faulty && self.config.validates_values {
             self.refuses(record, false);
         }
-        self.index += 1;
     }
 
     pub(crate) fn verdict(self, header: &BatchHeader) -> Verdict {
