@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 pub mod client_load;
+pub mod everyday;
 pub mod failover;
 pub mod jars;
 pub mod launcher;

@@ -6,6 +6,7 @@ mod cold_reader;
 mod connect;
 mod connections;
 mod end_to_end;
+mod everyday;
 mod fetch;
 mod flush;
 mod latency;
@@ -132,7 +133,8 @@ impl Figures {
 
 /// All scenarios, in the order in which they run.
 pub(crate) fn all() -> Vec<Scenario> {
-    let mut all = produce::scenarios();
+    let mut all = everyday::scenarios();
+    all.extend(produce::scenarios());
     all.extend([256, 16].map(retention::scenario));
     all.extend(requests::scenarios());
     all.extend(fetch::scenarios());
