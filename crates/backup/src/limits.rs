@@ -12,8 +12,12 @@ pub(crate) const FETCH_OFFSETS_MAX: i64 = 100_000;
 pub(crate) const FETCH_WAIT_MS: i32 = 500;
 /// Objects that a restore or a check reads ahead.
 pub(crate) const READS_AHEAD_MAX: usize = 5;
-/// Appends of a restore that wait for their commit.
+/// The same for a restore from a folder, which has no round trips to hide.
+pub(crate) const FILES_AHEAD_MAX: usize = 2;
+/// Objects whose appends wait for their commit.
 pub(crate) const APPENDS_IN_FLIGHT_MAX: usize = 4;
+/// A broker serves a connection with one thread, so a restore spreads its partitions over so many.
+pub(crate) const CONNECTIONS_PER_LEADER: usize = 2;
 /// Small requests at a time, to the cluster or the store.
 pub(crate) const CONCURRENCY_MAX: usize = 16;
 /// Topics in one request about their settings, and markers in one append.

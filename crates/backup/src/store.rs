@@ -1,5 +1,6 @@
 //! Requests to a place. Each is idempotent, and repeated while a bucket fails.
 
+use std::fs::File;
 use std::ops::Range;
 use std::path::PathBuf;
 
@@ -7,7 +8,7 @@ use bytes::Bytes;
 use futures_util::TryStreamExt;
 use klamm_remote::Place;
 use object_store::path::Path;
-use object_store::{ObjectMeta, ObjectStoreExt, PutMode, PutPayload};
+use object_store::{GetResultPayload, ObjectMeta, ObjectStoreExt, PutMode, PutPayload};
 use tokio::time::{Instant, sleep};
 
 use crate::Error;
@@ -50,6 +51,19 @@ impl Store {
             Ok(Some(bytes)) => Err(short(range.start + bytes.len() as u64)),
             Ok(None) => Err(Error::missing(key)),
             Err(error) => Err(self.size(key).await?.filter(|size| *size < range.end).map_or(error, short)),
+        }
+    }
+
+    /// Opens an object of a folder; `None` in a bucket.
+    pub(crate) async fn file(&self, key: &str) -> Result<Option<File>, Error> {
+        if self.0.folder().is_none() {
+            return Ok(None);
+        }
+        let path = path(key)?;
+        let object = self.request("read", key, || self.0.objects().get(&path)).await?;
+        match object.ok_or_else(|| Error::missing(key))?.payload {
+            GetResultPayload::File(file, _) => Ok(Some(file)),
+            GetResultPayload::Stream(_) => Ok(None),
         }
     }
 

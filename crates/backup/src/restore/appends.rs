@@ -1,7 +1,6 @@
 //! Writes batches into topics as an exact mirror does. Each append names the end that it expects, so after any
 //! failure the ends are probed and the writing goes on there.
 
-use std::borrow::Cow;
 use std::cell::Cell;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -17,19 +16,22 @@ use klamm_records::{
     RecordError, any_batches,
 };
 
+use super::batches::Batches;
 use super::source::{self, Piece, Span};
 use super::{Restore, tier};
 use crate::Error;
 use crate::cluster::Led;
-use crate::limits::{APPENDS_IN_FLIGHT_MAX, COMMIT_TIMEOUT_MS};
+use crate::limits::{APPENDS_IN_FLIGHT_MAX, COMMIT_TIMEOUT_MS, CONNECTIONS_PER_LEADER};
 
-/// Writes on their way, in order on one connection for each leader.
+/// Writes on their way, in order on one connection for each partition.
 pub(super) struct Appends<'a> {
     admin: &'a Admin,
     partitions: &'a [Led],
     mirror_epoch: i32,
-    connections: BTreeMap<i32, BrokerConnection>,
-    in_flight: VecDeque<(SentRequest, Vec<usize>)>,
+    /// By the leader and a number below [`CONNECTIONS_PER_LEADER`].
+    connections: BTreeMap<(i32, usize), BrokerConnection>,
+    /// The requests of each call of `send`, with the numbers of their partitions.
+    in_flight: VecDeque<Vec<(SentRequest, Vec<usize>)>>,
     /// The committed end of each partition.
     pub(super) ends: Vec<i64>,
 }
@@ -48,37 +50,43 @@ impl<'a> Appends<'a> {
     }
 
     pub(super) async fn send(&mut self, actions: Vec<(usize, MirrorAction<'_>)>) -> Result<(), Error> {
-        let mut by_leader: BTreeMap<i32, (Vec<_>, Vec<_>, Vec<_>)> = BTreeMap::new();
-        for (at, action) in actions {
+        let mirror_epoch = self.mirror_epoch;
+        let encode = |action| MirrorWrite { mirror_epoch, action }.encode(Compression::None.into());
+        self.send_encoded(actions.into_iter().map(|(at, action)| (at, encode(action))).collect()).await
+    }
+
+    async fn send_encoded(&mut self, writes: Vec<(usize, Vec<u8>)>) -> Result<(), Error> {
+        let mut by_route: BTreeMap<_, (Vec<_>, Vec<_>, Vec<_>)> = BTreeMap::new();
+        for (at, bytes) in writes {
             let led = &self.partitions[at];
             let leader = led.leader.ok_or_else(|| Error::Cluster(format!("{} has no leader", led.name)))?;
-            let bytes =
-                MirrorWrite { mirror_epoch: self.mirror_epoch, action }.encode(Compression::None.into());
             let records = Some(Records::External(bytes.len()));
             let partition_data = vec![PartitionProduceData { index: led.name.partition, records }];
-            let (numbers, topics, external) = by_leader.entry(leader).or_default();
+            let (numbers, topics, external) =
+                by_route.entry((leader, at % CONNECTIONS_PER_LEADER)).or_default();
             numbers.push(at);
             topics.push(TopicProduceData { topic_id: led.topic_id, partition_data, ..Default::default() });
             external.push(Arc::new(bytes));
         }
-        for (leader, (numbers, topic_data, external)) in by_leader {
-            let connection = match self.connections.remove(&leader) {
+        let mut requests = Vec::new();
+        for (route @ (leader, _), (numbers, topic_data, external)) in by_route {
+            let connection = match self.connections.remove(&route) {
                 Some(connection) => connection,
                 None => self.admin.dedicated_connection(leader).await?,
             };
             let (acks, timeout_ms) = (MirrorWrite::ACKS, COMMIT_TIMEOUT_MS);
             let request = ProduceRequest { transactional_id: None, acks, timeout_ms, topic_data };
-            self.in_flight.push_back((connection.send_with(&request, external, Vec::new()).await?, numbers));
-            self.connections.insert(leader, connection);
+            requests.push((connection.send_with(&request, external, Vec::new()).await?, numbers));
+            self.connections.insert(route, connection);
         }
+        self.in_flight.push_back(requests);
         self.settle(APPENDS_IN_FLIGHT_MAX).await
     }
 
-    /// Waits until at most `left` requests are unanswered.
+    /// Waits until at most `left` calls of `send` are unanswered.
     pub(super) async fn settle(&mut self, left: usize) -> Result<(), Error> {
-        while self.in_flight.len() > left
-            && let Some((sent, numbers)) = self.in_flight.pop_front()
-        {
+        let due: Vec<_> = self.in_flight.drain(..self.in_flight.len().saturating_sub(left)).collect();
+        for (sent, numbers) in due.into_iter().flatten() {
             let frame = sent.response().await?;
             let response = frame.decode::<ProduceRequest<'_>>()?;
             let mut answers = response.responses.iter().flat_map(|topic| &topic.partition_responses);
@@ -112,9 +120,9 @@ impl Restore {
             &needed,
         ));
         while let Some(pieces) = pieces.try_next().await? {
-            let (mut actions, mut bytes) = (Vec::new(), 0);
-            for piece in pieces.iter().filter(|piece| needed[piece.span].get() < i64::MAX) {
-                let (span, end_offset) = (spans[piece.span], ends[piece.span]);
+            let (mut writes, mut bytes) = (Vec::new(), 0);
+            for piece in pieces.into_iter().filter(|piece| needed[piece.span].get() < i64::MAX) {
+                let (at, span, end_offset) = (piece.span, spans[piece.span], ends[piece.span]);
                 let unreadable = |error| {
                     Error::Refused(format!(
                         "a batch after offset {end_offset} cannot be cut at the time: {error}"
@@ -122,13 +130,14 @@ impl Restore {
                 };
                 let (batches, end, is_cut) =
                     take(piece, span, end_offset, self.time_ms).map_err(unreadable)?;
-                needed[piece.span].set(if is_cut { i64::MAX } else { end });
-                (ends[piece.span], bytes) = (end, bytes + batches.len() as u64);
-                let append =
-                    MirrorAction::Append { end_offset, log_start_offset: span.offsets.start, batches };
-                actions.extend((end > end_offset).then_some((piece.span, append)));
+                needed[at].set(if is_cut { i64::MAX } else { end });
+                (ends[at], bytes) = (end, bytes + batches.len() as u64);
+                if end > end_offset {
+                    writes
+                        .push((at, batches.into_write(appends.mirror_epoch, end_offset, span.offsets.start)));
+                }
             }
-            appends.send(actions).await?;
+            appends.send_encoded(writes).await?;
             sent(bytes);
         }
         let last = spans.iter().zip(ends).enumerate().map(|(at, (span, end_offset))| {
@@ -143,12 +152,7 @@ impl Restore {
 
 /// Returns the batches of a piece for a log that ends at `log_end`, the end after them, and whether a record later
 /// than `time_ms` follows.
-fn take<'p>(
-    piece: &'p Piece,
-    span: &Span,
-    log_end: i64,
-    time_ms: i64,
-) -> Result<(Cow<'p, [u8]>, i64, bool), RecordError> {
+fn take(piece: Piece, span: &Span, log_end: i64, time_ms: i64) -> Result<(Batches, i64, bool), RecordError> {
     let (mut new, mut end, mut cut) = (0..0, log_end, None);
     for batch in any_batches(&piece.bytes).flatten() {
         if batch.last_offset() < log_end.max(span.offsets.start) {
@@ -166,13 +170,14 @@ fn take<'p>(
         }
         (new.end, end) = (new.end + batch.bytes().len(), batch.last_offset() + 1);
     }
-    let mut batches = Cow::Borrowed(&piece.bytes[new]);
+    let mut batches = piece.bytes;
+    batches.keep(new);
     if let Some((rest, header)) = cut.as_ref().and_then(|rest| Some((rest, BatchHeader::parse(rest).ok()?))) {
-        batches.to_mut().extend(rest);
+        batches.append(rest);
         end = header.next_offset();
     }
     if let Some(first) = BatchHeader::parse(&batches).ok().filter(|first| first.base_offset > log_end) {
-        batches = [&bridge(log_end, first.base_offset, &[]), &batches[..]].concat().into();
+        batches.prepend(bridge(log_end, first.base_offset, &[]));
     }
     Ok((batches, end, cut.is_some()))
 }

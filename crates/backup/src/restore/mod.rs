@@ -1,6 +1,7 @@
 //! Plans a restore. Planning reads the place and the cluster, and changes neither.
 
 mod appends;
+mod batches;
 mod execute;
 mod others;
 mod source;

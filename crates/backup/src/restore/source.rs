@@ -9,9 +9,10 @@ use futures_util::stream::LocalBoxStream;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use klamm_operations::time::format_time;
 
+use super::batches::Batches;
 use super::tier::Segment;
-use crate::format::{self, CatalogRef, Manifest, Pack, TopicState};
-use crate::limits::{CONCURRENCY_MAX, READS_AHEAD_MAX};
+use crate::format::{self, CatalogRef, Extent, Manifest, Pack, TopicState};
+use crate::limits::{CONCURRENCY_MAX, FILES_AHEAD_MAX, READS_AHEAD_MAX};
 use crate::store::{Store, beside, joined};
 use crate::{Error, Moment, points};
 
@@ -46,7 +47,7 @@ pub(super) struct Span {
 pub(super) struct Piece {
     pub(super) span: usize,
     pub(super) end: i64,
-    pub(super) bytes: Bytes,
+    pub(super) bytes: Batches,
 }
 
 impl Source {
@@ -191,30 +192,92 @@ pub(super) fn pieces<'a>(
     let reads = stream::iter(stages.iter().enumerate()).flat_map(move |(stage, catalogs)| {
         let logs = logs_of(stage, spans.iter().copied());
         let catalogs = stream::iter(catalogs).then(|catalog| store.catalog(catalog));
-        let packs = catalogs.map_ok(|it| stream::iter(it.packs).map(Ok::<Pack, Error>)).try_flatten();
+        let packs =
+            catalogs.map_ok(|it| stream::iter(interleaved(it.packs)).map(Ok::<Pack, Error>)).try_flatten();
         packs.map_ok(move |pack| {
             let wanted = pack.positions().filter_map(|(extent, position)| {
                 let (span, offsets) = logs.get(&extent.log)?;
                 let offsets = offsets.start.max(needed[*span].get())..offsets.end;
-                extent.overlaps(&offsets).then_some((*span, offsets.end, extent, position))
+                let is_wanted = extent.overlaps(&offsets);
+                is_wanted.then_some(Wanted { span: *span, end: offsets.end, extent, position })
             });
-            let (wanted, store): (Vec<_>, _) = (wanted.collect(), store.clone());
+            let wanted = wanted.collect();
             // A task of its own goes on while the writer waits for the cluster.
-            let read = tokio::spawn(async move {
-                let Some((first, last)) = wanted.first().zip(wanted.last()) else { return Ok(Vec::new()) };
-                let from = first.3.start;
-                let bytes = store.get_range(&pack.key, from..last.3.end).await?;
-                let check = move || {
-                    let pieces = wanted.into_iter().map(|(span, end, extent, at)| {
-                        let bytes = bytes.slice((at.start - from) as usize..(at.end - from) as usize);
-                        extent.check(&pack.key, &bytes).map(|()| Piece { span, end, bytes })
-                    });
-                    pieces.collect()
-                };
-                beside(check).await
-            });
+            let read = tokio::spawn(read(store.clone(), pack.key, wanted));
             async move { joined(read.await) }
         })
     });
-    reads.try_buffered(READS_AHEAD_MAX).boxed_local()
+    let ahead = if store.0.folder().is_some() { FILES_AHEAD_MAX } else { READS_AHEAD_MAX };
+    reads.try_buffered(ahead).boxed_local()
+}
+
+/// Lets the logs take turns, each in its own order. A backup copies one partition after the other, and that order
+/// would keep only one connection busy.
+fn interleaved(packs: Vec<Pack>) -> Vec<Pack> {
+    let mut next_turns: HashMap<u64, usize> = HashMap::new();
+    let turns = packs.iter().map(|pack| {
+        let turn = pack.extents.iter().filter_map(|it| next_turns.get(&it.log)).max().map_or(0, |it| *it);
+        next_turns.extend(pack.extents.iter().map(|it| (it.log, turn + 1)));
+        turn
+    });
+    let turns: Vec<_> = turns.collect();
+    let mut packs: Vec<_> = turns.into_iter().zip(packs).collect();
+    packs.sort_by_key(|(turn, _)| *turn);
+    packs.into_iter().map(|(_, pack)| pack).collect()
+}
+
+/// An extent that becomes a [`Piece`].
+struct Wanted {
+    span: usize,
+    end: i64,
+    extent: Extent,
+    position: Range<u64>,
+}
+
+/// Reads and checks extents of one object.
+async fn read(store: Store, key: String, wanted: Vec<Wanted>) -> Result<Vec<Piece>, Error> {
+    let Some((first, last)) = wanted.first().zip(wanted.last()) else { return Ok(Vec::new()) };
+    let (from, file) = (first.position.start, store.file(&key).await?);
+    let fetched = match file {
+        Some(_) => Bytes::new(),
+        None => store.get_range(&key, from..last.position.end).await?,
+    };
+    // This thread frees the buffers, and the allocator reuses them soonest if it has also made them.
+    let buffers: Vec<_> = wanted.iter().map(|it| Batches::with_capacity(it.extent.bytes as usize)).collect();
+    let check = move || {
+        let pieces = wanted.into_iter().zip(buffers).map(|(wanted, mut bytes)| {
+            let Wanted { span, end, extent, position } = wanted;
+            match &file {
+                Some(file) => bytes
+                    .read(file, &position)
+                    .map_err(|error| Error::Store(format!("cannot read {}/{key}: {error}", store.0)))?,
+                None => {
+                    bytes.append(&fetched[(position.start - from) as usize..(position.end - from) as usize])
+                }
+            }
+            if bytes.len() < extent.bytes as usize {
+                return Err(Error::damaged(&key, format!("has fewer than {} bytes", position.end)));
+            }
+            extent.check(&key, &bytes).map(|()| Piece { span, end, bytes })
+        });
+        pieces.collect()
+    };
+    beside(check).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn logs_take_turns_and_each_keeps_its_order() {
+        let extent = |log: u8| Extent { log: log.into(), start: 0, end: 1, bytes: 1, crc: 0, oldest_ms: 0 };
+        let pack = |key: &str| Pack {
+            key: key.to_owned(),
+            extents: key.bytes().filter(u8::is_ascii_lowercase).map(extent).collect(),
+        };
+        let packs = interleaved(["a1", "a2", "a3", "b1", "a4b2", "b3", "c1", "c2"].map(pack).into());
+        let keys: Vec<_> = packs.iter().map(|pack| pack.key.as_str()).collect();
+        assert_eq!(keys, ["a1", "b1", "c1", "a2", "c2", "a3", "a4b2", "b3"]);
+    }
 }

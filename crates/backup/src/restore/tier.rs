@@ -14,6 +14,7 @@ use klamm_log::remote::{marker_key, parse_partition_folder, parse_segment_folder
 use klamm_log::{EpochStart, TierStart};
 use klamm_records::any_batches;
 
+use super::batches::Batches;
 use super::source::{Piece, Source, Span};
 use crate::format::{TopicState, checksum};
 use crate::limits::{CONCURRENCY_MAX, READS_AHEAD_MAX};
@@ -187,7 +188,7 @@ impl Segment {
             }
             checksum(&bytes)
                 .map_err(|error| Error::damaged(&self.parts[at].0, format!("has a wrong batch: {error}")))?;
-            Ok(vec![Piece { span, end: self.offsets.end, bytes }])
+            Ok(vec![Piece { span, end: self.offsets.end, bytes: Batches::copied(&bytes) }])
         });
         pieces.boxed_local()
     }
