@@ -180,4 +180,5 @@ class Topics(Case):
     def test_unusable_settings_of_the_store_are_refused(self):
         file = self.file("store", {"aws_endpoint": "none"})
         self.assertIn("no klamm.remote", self.sh(f"{ONCE} --store-config {file}", 2))
-        self.assertIn("outside ASCII", self.sh(f"{ONCE} --store access.key.id=tést", 2))
+        login = f"--store endpoint=http://{self.broker} --store access.key.id=tést --store secret.access.key=secret"
+        self.assertIn("outside ASCII", self.sh(f"klamm backup --to s3://bucket --once {login}", 1))

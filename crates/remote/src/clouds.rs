@@ -19,7 +19,7 @@ use crate::{OpenError, required};
 const RETRIES_MAX: u32 = 3;
 
 pub(crate) fn s3(config: &RemoteConfig, further: &[(&str, &str)]) -> Result<AmazonS3, OpenError> {
-    use AmazonS3ConfigKey::{AccessKeyId, Region, S3Endpoint, SecretAccessKey, WebIdentityTokenFile};
+    use AmazonS3ConfigKey::{AccessKeyId, Region, S3Endpoint, SecretAccessKey, Token, WebIdentityTokenFile};
     let mut builder = if config.credentials_from_environment {
         AmazonS3Builder::from_env()
     } else {
@@ -36,6 +36,8 @@ pub(crate) fn s3(config: &RemoteConfig, further: &[(&str, &str)]) -> Result<Amaz
     }
     let has = |key| builder.get_config_value(&key).is_some();
     check_credentials(config, has(SecretAccessKey))?;
+    let sent = [("the access key id", AccessKeyId), ("the session token", Token), ("the region", Region)];
+    sent.iter().try_for_each(|(name, key)| check_header(name, builder.get_config_value(key)))?;
     let profile = std::env::var("AWS_PROFILE").ok();
     check_profile(profile.as_deref(), has(SecretAccessKey) || has(WebIdentityTokenFile))?;
     // Not every compatible service has the bulk request.
@@ -67,6 +69,8 @@ pub(crate) fn azure(config: &RemoteConfig, further: &[(&str, &str)]) -> Result<M
             || has(AzureConfigKey::Token)
             || has(ClientId) && has(ClientSecret) && has(AuthorityId),
     )?;
+    let sent = [("the account's name", AccountName), ("the token", AzureConfigKey::Token)];
+    sent.iter().try_for_each(|(name, key)| check_header(name, builder.get_config_value(key)))?;
     let builder =
         builder.with_allow_http(true).with_container_name(bucket(config)?).with_retry(retry(config));
     builder.with_http_connector(Client::new(config)?).build().map_err(|error| failed("Azure", error))
@@ -119,6 +123,14 @@ fn check_credentials(config: &RemoteConfig, are_given: bool) -> Result<(), OpenE
     let advice = "set klamm.remote.credentials.file, klamm.remote.credentials.from.environment=true, or (not for gcs) \
                   klamm.remote.access.key.id and klamm.remote.secret.access.key";
     Err(failed("no credentials", advice))
+}
+
+/// The client panics at its first request if a value does not fit into a header. The error never quotes it.
+fn check_header(name: &str, value: Option<String>) -> Result<(), OpenError> {
+    match value.is_none_or(|it| it.chars().all(|c| matches!(c, ' '..='~'))) {
+        true => Ok(()),
+        false => Err(OpenError(format!("{name} has a control character or a character outside ASCII"))),
+    }
 }
 
 /// The client reads no profiles. It would go on to the machine's role, which may be another identity.
@@ -224,6 +236,24 @@ mod tests {
         assert!(check_profile(Some("tiering"), false).unwrap_err().to_string().contains("AWS_PROFILE"));
         for (profile, has_credentials) in [(Some("tiering"), true), (Some(""), false), (None, false)] {
             assert!(check_profile(profile, has_credentials).is_ok(), "{profile:?}");
+        }
+    }
+
+    #[test]
+    fn a_value_that_fits_into_no_header_is_refused() {
+        let settings =
+            [("bucket", "b"), ("endpoint", "http://127.0.0.1:1"), ("secret.access.key", "c2VjcmV0")];
+        let settings = settings.map(|(name, value)| (format!("klamm.remote.{name}"), value.to_owned()));
+        let mut config = crate::settings(settings).unwrap();
+        config.access_key_id = Some("key".to_owned());
+        let is_refused = |error: Option<OpenError>| error.is_some_and(|it| it.to_string().contains("ASCII"));
+        for (value, is_wrong) in [("plain", false), ("tést", true), ("line\n", true)] {
+            for name in ["aws_access_key_id", "aws_session_token", "aws_region"] {
+                assert_eq!(is_refused(s3(&config, &[(name, value)]).err()), is_wrong, "{name}={value}");
+            }
+            for name in ["account_name", "bearer_token"] {
+                assert_eq!(is_refused(azure(&config, &[(name, value)]).err()), is_wrong, "{name}={value}");
+            }
         }
     }
 

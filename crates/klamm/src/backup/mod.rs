@@ -156,14 +156,6 @@ impl StoreOptions {
         }
         values.extend(self.store.iter().map(|(name, value)| (whole(name), value.clone())));
         let config = klamm_remote::settings(values).map_err(|error| Failure::usage(error.reason()))?;
-        // The store's client panics if it cannot put these into a header.
-        for (name, value) in [("access.key.id", &config.access_key_id), ("region", &config.region)] {
-            if value.as_deref().is_some_and(|value| !value.chars().all(|c| c.is_ascii_graphic())) {
-                return Err(Failure::usage(format!(
-                    "{PREFIX}{name} has a blank or a character outside ASCII"
-                )));
-            }
-        }
         Place::open(url, &config, &[]).map_err(|error| Failure::new(error.reason()))
     }
 }
