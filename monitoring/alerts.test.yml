@@ -53,6 +53,28 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'klamm_node_giving_way', values: 0x30 1x90}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - {eval_time: 90m, expr: 'count(ALERTS{alertname="KlammNodeGivesWay", alertstate="firing"})', exp_samples: [{labels: '{}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'klamm_log_directory_state{state="well"}', values: 1x30 0x90}
+      - {series: 'klamm_log_directory_state{state="slow"}', values: 0x30 1x90}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - {eval_time: 90m, expr: 'count(ALERTS{alertname="KlammDiskSick", alertstate="firing"})', exp_samples: [{labels: '{}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'klamm_resting_replicas', values: 0x30 3x90}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - {eval_time: 90m, expr: 'count(ALERTS{alertname="KlammReplicasResting", alertstate="firing"})', exp_samples: [{labels: '{}', value: 1}]}
+
+  - interval: 1m
+    input_series:
       - {series: 'process_open_fds', values: 10x30 95x90}
       - {series: 'process_max_fds', values: 100x120}
       - {series: 'klamm_build_info', values: 1x120}

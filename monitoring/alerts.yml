@@ -60,6 +60,30 @@ groups:
           summary: "{{ $labels.logDirectory }} on {{ $labels.instance }} is more than 90 % full"
           description: Lower retention, move partitions or add space.
 
+      - alert: KlammNodeGivesWay
+        expr: klamm_node_giving_way == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Node {{ $labels.instance }} is sick or cut off"
+          description: It hands its leaders to other brokers. Run klamm cluster events for the reason.
+
+      - alert: KlammDiskSick
+        expr: avg_over_time(klamm_log_directory_state{state!="well"}[5m]) > 0.2
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.logDirectory }} on {{ $labels.instance }} is or was {{ $labels.state }}"
+          description: Its replicas give way where others are in sync. Free room, or look at the device.
+
+      - alert: KlammReplicasResting
+        expr: klamm_resting_replicas > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} replicas on {{ $labels.instance }} have given way, and fetch nothing"
+          description: Their partitions bear one failure fewer. Mend the disk, or move them.
+
       - alert: KlammOpenFilesNearLimit
         expr: process_open_fds / process_max_fds > 0.9 and on (job, instance) klamm_build_info
         for: 5m
