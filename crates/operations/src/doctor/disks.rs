@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use klamm_client::LogDir;
 
 use super::Severity::{Critical, Warning};
-use super::{Finding, Patient, Report, log_directories};
+use super::{Finding, Patient, Report, log_directories, topic_option};
 use crate::Error;
 use crate::nodes::{self, Certificate, Disk};
 use crate::time::{format_time, now_ms, shown_duration};
@@ -126,7 +126,7 @@ pub(super) fn judge_disk(broker: i32, directory: &LogDir, disk: &Disk, now_ms: i
                 "or keep less of {topic}, the largest topic there with {}:",
                 shown_bytes(bytes.unsigned_abs())
             ))
-            .run(format!("klamm config set --topic {topic} retention.ms=DURATION")),
+            .run(format!("klamm config set {} retention.ms=DURATION", topic_option(topic))),
         None => finding,
     })
 }

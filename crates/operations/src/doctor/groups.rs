@@ -8,7 +8,7 @@ use klamm_client::{GroupDescription, OffsetSpec, TopicPartition};
 use tokio::time::{Instant, sleep};
 
 use super::Severity::{Notice, Warning};
-use super::{Finding, Patient, Report, names, word};
+use super::{Finding, Patient, Report, end_of_options, names, topic_option, word};
 use crate::Error;
 use crate::lag::GroupLag;
 use crate::nodes::{self, Event};
@@ -112,14 +112,14 @@ pub(super) fn judge_loss(lag: &GroupLag, starts: &Offsets) -> Option<Finding> {
         names(&partitions)
     );
     let chosen: String =
-        partitions.iter().map(|it| format!(" --topic {}:{}", it.topic, it.partition)).collect();
+        partitions.iter().map(|it| format!(" {}:{}", topic_option(&it.topic), it.partition)).collect();
     Some(
         Finding::new(Warning, "group-overtaken", what)
             .because("They were deleted before it read them. With auto.offset.reset=latest it will skip the rest too.")
             .step("with its consumers stopped, go on at the oldest record:")
             .run(format!("klamm group reset-offsets{chosen} --to-earliest --execute {}{}", end_of_options(id), word(id)))
             .step("and keep records for longer:")
-            .run(format!("klamm config set --topic {topic} retention.ms=DURATION")),
+            .run(format!("klamm config set {} retention.ms=DURATION", topic_option(topic))),
     )
 }
 
@@ -161,9 +161,4 @@ async fn changes(patient: &Patient<'_>, group: &str) -> usize {
         sleep(LOOK).await;
     }
     seen.len().saturating_sub(1)
-}
-
-/// A name that begins with a hyphen would be read as an option.
-fn end_of_options(name: &str) -> &'static str {
-    if name.starts_with('-') { "-- " } else { "" }
 }

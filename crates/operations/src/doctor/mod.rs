@@ -129,6 +129,8 @@ struct Patient<'a> {
     options: &'a Options,
     now_ms: i64,
     picture: Picture,
+    /// Whether the controller has listed the moves. Otherwise the picture has none.
+    knows_moves: bool,
     /// The log directories of the brokers that showed them.
     directories: BTreeMap<i32, Vec<LogDir>>,
 }
@@ -138,7 +140,7 @@ struct Patient<'a> {
 pub fn examine<'a>(admin: &'a Admin, options: &'a Options) -> Operation<'a, Report> {
     Box::pin(async move {
         let mut report = Report::default();
-        let picture = picture(admin, &mut report).await?;
+        let (picture, knows_moves) = picture(admin, &mut report).await?;
         let mut directories = BTreeMap::new();
         for (id, answer) in log_directories(admin, &picture).await {
             match answer {
@@ -146,7 +148,7 @@ pub fn examine<'a>(admin: &'a Admin, options: &'a Options) -> Operation<'a, Repo
                 failed => report.missed(&format!("the disks of broker {id}"), failed.and_then(Result::err)),
             }
         }
-        let patient = Patient { admin, options, now_ms: time::now_ms(), picture, directories };
+        let patient = Patient { admin, options, now_ms: time::now_ms(), picture, knows_moves, directories };
         report.findings.extend(partitions::judge(&patient.picture, &patient.directories));
         report.findings.extend(skew::of_partitions(&patient.directories));
         let subjects: [(&str, Operation<'_, Report>); 6] = [
@@ -175,8 +177,9 @@ pub fn examine<'a>(admin: &'a Admin, options: &'a Options) -> Operation<'a, Repo
     })
 }
 
-/// Unlike [`Picture::take`], it does without the parts that only a controller knows.
-async fn picture(admin: &Admin, report: &mut Report) -> Result<Picture, Error> {
+/// Unlike [`Picture::take`], it does without the parts that only a controller knows. Also returns
+/// whether the moves are known.
+async fn picture(admin: &Admin, report: &mut Report) -> Result<(Picture, bool), Error> {
     let (topics, cluster) = (admin.list_topics(true).await?, admin.describe_cluster(true).await?);
     let (quorum, moves) = tokio::join!(
         timeout(ANSWER_TIME_MAX, admin.describe_quorum()),
@@ -198,9 +201,13 @@ async fn picture(admin: &Admin, report: &mut Report) -> Result<Picture, Error> {
         }
         _ => unknown(-1),
     };
-    let moves = moves.ok().and_then(Result::ok).unwrap_or_default();
+    let moves = moves.ok().and_then(Result::ok);
+    let (knows_moves, moves) = (moves.is_some(), moves.unwrap_or_default());
+    if !knows_moves {
+        report.unchecked.push("forgotten throttles: the controller does not list the moves".to_owned());
+    }
     let expectations = Expectations { min_isr: health::min_isr(admin, &topics).await?, moves };
-    Ok(Picture { cluster, quorum, topics, expectations })
+    Ok((Picture { cluster, quorum, topics, expectations }, knows_moves))
 }
 
 /// Asks all serving brokers at once. One that is silent has `None`.
@@ -345,4 +352,14 @@ pub(crate) fn have(count: usize, noun: &str) -> String {
 pub(crate) fn word(name: &str) -> String {
     let is_plain = !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "._-/:".contains(c));
     if is_plain { name.to_owned() } else { format!("'{}'", name.replace('\'', "'\\''")) }
+}
+
+/// A name that begins with a hyphen would be read as an option.
+pub(crate) fn end_of_options(name: &str) -> &'static str {
+    if name.starts_with('-') { "-- " } else { "" }
+}
+
+/// Returns the option that names a topic, also one that begins with a hyphen.
+fn topic_option(name: &str) -> String {
+    format!("--topic{}{name}", if name.starts_with('-') { '=' } else { ' ' })
 }

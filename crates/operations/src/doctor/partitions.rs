@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use klamm_client::{LogDir, TopicPartition};
 
 use super::Severity::{Critical, Notice, Warning};
-use super::{Finding, have, names, serving};
+use super::{Finding, end_of_options, have, names, serving};
 use crate::health::Picture;
 use crate::units::shown_bytes;
 
@@ -59,7 +59,12 @@ pub(super) fn judge(picture: &Picture, directories: &BTreeMap<i32, Vec<LogDir>>)
                 .step(
                     "start the brokers that it names; only if their disks are lost, at the price of records:",
                 )
-                .run(format!("klamm partition elect-leader {}:{} --unclean", first.topic, first.partition)),
+                .run(format!(
+                    "klamm partition elect-leader --unclean {}{}:{}",
+                    end_of_options(&first.topic),
+                    first.topic,
+                    first.partition
+                )),
         );
     }
     let lacking = [

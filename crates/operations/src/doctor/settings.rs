@@ -7,7 +7,7 @@ use klamm_protocol::messages::DescribeConfigsRequest;
 use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
 
 use super::Severity::{Critical, Notice, Warning};
-use super::{Finding, Patient, Report, have, names, serving};
+use super::{Finding, Patient, Report, have, names, serving, topic_option};
 use crate::Error;
 use crate::definitions::Settings;
 use crate::error::all;
@@ -53,7 +53,10 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
             });
             let brokers = brokers.collect();
             report.findings.extend(judge_brokers(picture, &brokers));
-            report.findings.extend(judge_throttles(picture, &topics, &brokers));
+            // The advice would take the throttle off a running move.
+            report
+                .findings
+                .extend(judge_throttles(picture, &topics, &brokers).filter(|_| patient.knows_moves));
         }
         Err(error) => report.missed("the settings of the brokers", Some(error)),
     }
@@ -68,12 +71,13 @@ pub(super) fn judge_topics(picture: &Picture, settings: &BTreeMap<String, Settin
     let to = brokers.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
     let replicate = |topic: &Topic| {
         format!(
-            "klamm partition reassign --topic {} --to {to} --replication-factor {} --execute",
-            topic.name,
+            "klamm partition reassign {} --to {to} --replication-factor {} --execute",
+            topic_option(&topic.name),
             brokers.len().min(3)
         )
     };
-    let set = |topic: &Topic, setting: String| format!("klamm config set --topic {} {setting}", topic.name);
+    let set =
+        |topic: &Topic, setting: String| format!("klamm config set {} {setting}", topic_option(&topic.name));
     let mut findings = Vec::new();
     let mut check = |check, fault: &str, why: &str, mend: &dyn Fn(&Topic) -> Option<String>| {
         let (topics, commands): (Vec<_>, Vec<_>) =
@@ -234,7 +238,7 @@ pub(super) fn judge_throttles(
         .run_all(
             throttled
                 .iter()
-                .map(|topic| format!("klamm config delete --topic {topic} {}", THROTTLED.join(" "))),
+                .map(|topic| format!("klamm config delete {} {}", topic_option(topic), THROTTLED.join(" "))),
         )
     })
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use klamm_client::LogDir;
 
 use super::Severity::{Notice, Warning};
-use super::{Finding, Patient, Report};
+use super::{Finding, Patient, Report, end_of_options};
 use crate::Error;
 use crate::balance::{Measure, Options, Plan, Reason};
 use crate::units::shown_bytes;
@@ -62,7 +62,7 @@ pub(super) fn of_partitions(directories: &BTreeMap<i32, Vec<LogDir>>) -> Vec<Fin
             let (largest, others) = (shown_bytes(largest.unsigned_abs()), shown_bytes(others.unsigned_abs()));
             Finding::new(Notice, "partitions-uneven", format!("{topic}-{index} has {largest}, and the other partitions {others} on average"))
                 .because("A few keys have most of the records, or the other partitions are new. One consumer does most of the work.")
-                .run(format!("klamm topic offsets {topic}"))
+                .run(format!("klamm topic offsets {}{topic}", end_of_options(topic)))
                 .step("give the producers a key with more values")
         })
     });

@@ -211,6 +211,14 @@ fn unsafe_topics_get_their_command() {
 }
 
 #[test]
+fn a_topic_that_begins_with_a_hyphen_is_no_option() {
+    let picture = cluster(&[], &[("-x", &[1], &[])]);
+    assert!(settings::judge_topics(&picture, &settings(&[]))[0].mend[0].contains(" --topic=-x "));
+    let offline = &partitions::judge(&picture, &BTreeMap::new())[0];
+    assert_eq!(offline.mend.last().unwrap(), "klamm partition elect-leader --unclean -- -x:0");
+}
+
+#[test]
 fn unsafe_brokers_are_found() {
     let table: [(&str, &[&str]); 7] = [
         ("listeners=PLAINTEXT://127.0.0.1:1 log.dirs=/var/tmp/k offsets.topic.replication.factor=3", &[]),

@@ -3,7 +3,7 @@
 use klamm_client::{OpenTransaction, TransactionDescription, TransactionFilter};
 
 use super::Severity::{Critical, Warning};
-use super::{Finding, Patient, Report, names, word};
+use super::{Finding, Patient, Report, end_of_options, names, word};
 use crate::Error;
 use crate::time::shown_duration;
 
@@ -18,14 +18,24 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
         Ok(found) => report.findings.extend(found.iter().map(hangs)),
         Err(error) => report.missed("hanging transactions", Some(error.into())),
     }
+    // A failure here must not take the hanging ones with it.
+    match find_long(patient).await {
+        Ok(found) => report.findings.extend(found),
+        Err(error) => report.missed("long transactions", Some(error)),
+    }
+    Ok(report)
+}
+
+async fn find_long(patient: &Patient<'_>) -> Result<Vec<Finding>, Error> {
+    let (admin, ms_max, mut findings) = (patient.admin, patient.options.transaction_ms_max, Vec::new());
     let open = TransactionFilter { states: vec!["Ongoing".to_owned()], ..TransactionFilter::default() };
     for listed in admin.list_transactions(&open).await? {
         let described = admin.describe_transaction(&listed.transactional_id).await?;
         let open_ms =
             described.start_ms.filter(|_| described.state == "Ongoing").map(|start| patient.now_ms - start);
-        report.findings.extend(open_ms.filter(|ms| *ms > ms_max).map(|ms| takes_long(&described, ms)));
+        findings.extend(open_ms.filter(|ms| *ms > ms_max).map(|ms| takes_long(&described, ms)));
     }
-    Ok(report)
+    Ok(findings)
 }
 
 fn hangs(OpenTransaction { partition, producer_id, .. }: &OpenTransaction) -> Finding {
@@ -36,8 +46,10 @@ fn hangs(OpenTransaction { partition, producer_id, .. }: &OpenTransaction) -> Fi
     )
     .because(format!("No coordinator knows it, so it never ends. {CONSEQUENCE}"))
     .run(format!(
-        "klamm transaction abort {} {} --producer-id {producer_id}",
-        partition.topic, partition.partition
+        "klamm transaction abort --producer-id {producer_id} {}{} {}",
+        end_of_options(&partition.topic),
+        partition.topic,
+        partition.partition
     ))
 }
 
