@@ -143,6 +143,9 @@ impl Export {
 impl Apply {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
         let want = self.parts.select(self.read()?);
+        if want == Definitions::default() {
+            return Err(Failure::usage("the file has none of the parts that --only names"));
+        }
         // The default address would belong to another cluster than one that is named, so there is none.
         let registry = (want.schemas.is_some() && self.registry.is_named())
             .then(|| self.registry.client())

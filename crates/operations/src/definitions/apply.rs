@@ -8,7 +8,7 @@ use klamm_client::{
 };
 
 use super::change::name_of;
-use super::{AclEntry, Change, Cluster, Difference, Plan, registry};
+use super::{AclEntry, Change, Cluster, Difference, Plan, has_rules, registry};
 use crate::error::all;
 use crate::shown::{Replicas, by_every_broker};
 use crate::{Error, Operation};
@@ -125,7 +125,17 @@ async fn change_registry(cluster: Cluster<'_>, change: &Change) -> Result<(), Er
         Change::DeleteSchema(subject, number) => registry::delete(client, subject, *number).await,
         _ => Ok(()),
     };
-    outcome.map_err(|error| failed(&error))
+    outcome.map_err(|error| failed(&error))?;
+    if let Change::RegisterSchema(subject, version) = change
+        && has_rules(&version.schema)
+    {
+        let stored =
+            registry::stored(client, subject, &version.schema).await.map_err(|error| failed(&error))?;
+        if stored.is_some_and(|stored| !has_rules(&stored)) {
+            return Err(failed(&"the registry has stored the schema, and dropped its rules"));
+        }
+    }
+    Ok(())
 }
 
 pub(super) fn alterations(differences: &[Difference]) -> Vec<AlterConfig> {

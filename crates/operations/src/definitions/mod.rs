@@ -33,6 +33,7 @@ pub use self::change::{Change, Difference};
 pub use self::file::FileError;
 pub use self::plan::{Options, Plan};
 pub use self::read::is_managed;
+pub(crate) use self::schema_plan::has_rules;
 
 /// The name of the settings of all brokers in [`Definitions::brokers`].
 pub const ALL_BROKERS: &str = "default";

@@ -39,6 +39,9 @@ impl Plan {
                 }
                 match find(present, version) {
                     Err(obstacle) => self.obstacles.push(format!("subject {name}: {obstacle}")),
+                    Ok(Some(found)) if has_rules(&version.schema) && !has_rules(&found.schema) => self
+                        .obstacles
+                        .push(format!("subject {name}: the registry has this schema without its rules")),
                     Ok(Some(found)) if found.is_deleted == version.is_deleted => {}
                     Ok(Some(found)) if version.is_deleted => {
                         deleted.extend(found.version.map(|it| (found.id, name, it)))
@@ -164,6 +167,12 @@ fn find<'s>(subject: &'s Subject, wanted: &Version) -> Result<Option<&'s Version
 fn context(subject: &str) -> &str {
     let end = subject.strip_prefix(":.").and_then(|rest| rest.find(':'));
     &subject[..end.map_or(0, |end| end + 3)]
+}
+
+/// Whether a schema has a rule. Klamm's registry and Confluent's community edition drop those of a request.
+pub(crate) fn has_rules(schema: &Schema) -> bool {
+    let mut lists = schema.rule_set.iter().filter_map(|it| it.as_object()).flat_map(|it| it.values());
+    lists.any(|list| list.as_array().is_some_and(|rules| !rules.is_empty()))
 }
 
 pub(super) fn are_same(a: &Schema, b: &Schema) -> bool {

@@ -149,3 +149,13 @@ fn schemas_follow_their_references_and_keep_their_ids() {
         "{taken:?}"
     );
 }
+
+#[test]
+fn a_schema_without_its_rules_is_not_the_wanted_one() {
+    let with = |more: &str| {
+        format!("schemas: {{subjects: {{a: {{versions: [{{version: 1, schema: '1'{more}}}]}}}}}}")
+    };
+    let (plain, ruled) = (with(""), with(r#", rules: '{"domainRules": [{"type": "ENCRYPT"}]}'"#));
+    assert_eq!(plan(&plain, &ruled, false), ["! subject a: the registry has this schema without its rules"]);
+    assert_eq!([plan(&ruled, &ruled, false), plan(&ruled, &plain, false)], [[""; 0]; 2]);
+}
