@@ -99,6 +99,19 @@ class Migration(Case):
         self.sh(f"echo a | klamm produce orders -b {old}", 1)
         self.sh(f"echo a | klamm produce orders -b {new}; {names}{compare}")
 
+    def test_a_move_that_would_leave_topics_behind_is_refused(self):
+        guarded = AUTHORIZER | {"super.users": "User:root", "allow.everyone.if.no.acl.found": "true"}
+        old, second, new = self.klamm("old", guarded), self.klamm("second", {}), self.klamm("new", AUTHORIZER)
+        self.sh(f"klamm topic create open pay -b {old}; echo a | klamm produce pay -b {old}")
+        self.sh(f"klamm acl add --allow pay --consumer --topic pay --group pay -b {old}")
+        wait("the ACL", lambda: "pay" not in self.sh(f"klamm topic list -b {old}"))
+        self.assertIn("deny this user: pay", self.sh(f"klamm migrate --from {old} --to {new} --execute --once", 1))
+        self.assertIn("topic pay cannot be compared", self.sh(f"klamm migrate compare --from {old} --to {new}", 1))
+
+        self.sh(f"klamm topic create orders -b {second}; klamm migrate --from {second} --to {new} --execute --once")
+        self.sh(f"klamm migrate finish --from {second} --to {new}")
+        self.assertIn("from another cluster: orders", self.sh(f"klamm migrate finish --from {old} --to {new}", 1))
+
     def test_from_zookeeper(self):
         old, new = self.kafka({}, zookeeper=True), self.klamm("new", {})
         self.sh(f"klamm topic create orders --partitions 2 -b {old}")

@@ -59,7 +59,7 @@ impl Migrate {
             })?;
         }
         // The ACLs guard the copies from their first record on.
-        both.copy_definitions(false).await?;
+        both.copy_definitions(false, &plan.changes).await?;
         tokio::select! {
             biased;
             _ = signals::server_asked_to_stop() => match self.once {
@@ -121,7 +121,7 @@ impl Migrate {
 async fn follow_definitions(both: &Move) -> Infallible {
     loop {
         sleep(DEFINITIONS_INTERVAL).await;
-        if let Err(failure) = both.copy_definitions(false).await {
+        if let Err(failure) = both.copy_definitions(false, &[]).await {
             note(&failure.to_string());
         }
     }

@@ -80,7 +80,7 @@ impl Finish {
                 let locked = if users.is_empty() { String::new() } else { format!(" These users cannot log in there yet:{}", listed(users)) };
                 format!("The old cluster stops taking writes to {topics}, and the new one takes them instead.{locked}")
             })?;
-            both.copy_definitions(false).await?;
+            both.copy_definitions(false, &[]).await?;
             problems = self.promote(&both).await?;
         } else if !plan.changes.is_empty() {
             self.consent.confirm(|| {
@@ -88,7 +88,7 @@ impl Finish {
             })?;
         }
         // Producers register schemas until they are fenced.
-        both.copy_definitions(true).await?;
+        both.copy_definitions(true, &[]).await?;
         note(
             "the new cluster takes the writes; start the clients with its address while both sides are compared",
         );
@@ -133,6 +133,11 @@ impl Compare {
             plan = both.plan(&old, &new, true).await?;
         }
         differences.extend(records.differences.iter().chain(&plan.obstacles).cloned());
+        differences.extend(
+            old.denied_topics
+                .iter()
+                .map(|name| format!("topic {name} cannot be compared: its ACLs deny this user")),
+        );
         differences.extend(plan.changes.iter().map(|change| format!("the new cluster lacks `{change}`")));
         // A right that was revoked in the old cluster during the move is among these.
         let own = plan
@@ -150,13 +155,14 @@ impl Compare {
                 "groups": records.groups,
                 "advanced_groups": records.advanced_groups,
                 "differences": differences,
+                "unchecked": old.uncompared(),
                 "acls_only_in_new": own,
                 "users_without_password": old.users_to_create(Some(&new)).0,
             }))?;
         } else {
-            let mut logins = Report::default();
-            logins.findings = old.logins(Some(&new));
-            doctor::print(output, &logins)?;
+            let mut rest = Report::default();
+            (rest.findings, rest.unchecked) = (old.logins(Some(&new)), old.uncompared());
+            doctor::print(output, &rest)?;
             let definitions = &old.definitions;
             output.line(format!(
                 "Compared {} ({}{}) in {} of {}, {}, {}, {} and {}.",

@@ -1,6 +1,6 @@
 //! The old and the new cluster of a move, and the exact mirror between them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -8,15 +8,16 @@ use clap::Args;
 use klamm_client::Admin;
 use klamm_mirror::MirrorFile;
 use klamm_mirror::exact::{Environment, Mirror};
-use klamm_operations::definitions::{Cluster, Options, Plan};
-use klamm_operations::migration::{Inventory, SCHEMAS_TOPIC};
+use klamm_operations::definitions::{Change, Cluster, Options, Plan};
+use klamm_operations::migration::{Inventory, SCHEMAS_TOPIC, SOURCE_ALIAS};
 
 use crate::connection::Connection;
-use crate::failure::{Context, Failure};
+use crate::failure::{Context, Failure, note};
+use crate::printable::printable;
 use crate::registry::RegistryAddress;
 
 /// The aliases of the clusters, which the copies' roles and the mirror's messages name.
-const OLD: &str = "old";
+const OLD: &str = SOURCE_ALIAS;
 const NEW: &str = "new";
 
 #[derive(Args, Debug)]
@@ -159,13 +160,20 @@ impl Move {
             .context(|| "the new cluster".to_owned())
     }
 
-    /// Gives the new cluster the definitions that the old one has now, and returns the number of changes.
-    pub(super) async fn copy_definitions(&self, with_quotas: bool) -> Result<u64, Failure> {
+    /// Gives the new cluster the definitions that the old one has now. Each change that is not among those
+    /// that the user was `shown` is named on standard error.
+    pub(super) async fn copy_definitions(&self, with_quotas: bool, shown: &[Change]) -> Result<(), Failure> {
         let (old, new) = self.inventories().await?;
         let plan = self.plan(&old, &new, with_quotas).await?;
-        plan.apply(self.new.cluster(), &mut |_| {})
+        let shown: BTreeSet<String> = shown.iter().map(ToString::to_string).collect();
+        let mut tell = |change: &Change| {
+            let change = change.to_string();
+            if !shown.contains(&change) {
+                note(&format!("in the new cluster: {}", printable(&change)));
+            }
+        };
+        plan.apply(self.new.cluster(), &mut tell)
             .await
-            .context(|| "the definitions are not copied".to_owned())?;
-        Ok(plan.changes.len() as u64)
+            .context(|| "the definitions are not copied".to_owned())
     }
 }

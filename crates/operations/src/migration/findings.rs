@@ -6,7 +6,7 @@ use klamm_config::setting::{Kind, Scope, Status};
 use klamm_config::{Name, classify, table};
 
 use super::{Inventory, SCHEMAS_TOPIC, Way};
-use crate::definitions::ALL_BROKERS;
+use crate::definitions::{ALL_BROKERS, has_rules};
 use crate::doctor::Severity::{Critical, Notice, Warning};
 use crate::doctor::{Finding, Report, have, names, word};
 
@@ -27,8 +27,34 @@ impl Inventory {
         Report { findings, unchecked: self.definitions.unread.clone() }
     }
 
+    /// Returns a sentence for each thing that no move copies, and that a comparison therefore leaves out.
+    pub fn uncompared(&self) -> Vec<String> {
+        let left =
+            self.left_behind().into_iter().filter(|it| matches!(it.check, "share-groups" | "hidden-topics"));
+        left.map(|it| it.what).chain(self.definitions.unread.iter().cloned()).collect()
+    }
+
     fn obstacles(&self) -> Vec<Finding> {
         let mut findings = Vec::new();
+        if !self.denied_topics.is_empty() {
+            let denied = &self.denied_topics;
+            let what = format!("{} ACLs that deny this user: {}", have(denied.len(), "topic"), names(denied));
+            findings.push(
+                Finding::new(Critical, "topics-denied", what)
+                    .because("A move would leave them behind.")
+                    .step("log in as a super user, with --from-config"),
+            );
+        }
+        let subjects = self.definitions.schemas.iter().flat_map(|it| &it.subjects);
+        let ruled = subjects.filter(|(_, it)| it.versions.iter().any(|version| has_rules(&version.schema)));
+        let ruled: Vec<_> = ruled.map(|(name, _)| name).collect();
+        if !ruled.is_empty() {
+            findings.push(
+                Finding::new(Critical, "schema-rules", format!("{} rules: {}", have(ruled.len(), "subject"), names(&ruled)))
+                    .because("Klamm's registry drops the rules of a schema that it is sent, so clients would stop encrypting or checking by them.")
+                    .step(format!("name no registries; the topic {SCHEMAS_TOPIC} is then copied, with the rules")),
+            );
+        }
         if self.way() == Way::MirrorMaker {
             findings.push(
                 Finding::new(Critical, "too-old", "The cluster cannot be the source of an exact mirror")
@@ -109,7 +135,7 @@ impl Inventory {
             findings.push(
                 Finding::new(Warning, "passwords", what)
                     .because("Kafka shows no SCRAM credentials. Set the same passwords in the new cluster, or leave the option out for new ones.")
-                    .run_all(scram.iter().map(|user| format!("klamm user create --password-file FILE -- {}", word(user)))),
+                    .run_all(scram.iter().map(|user| format!("klamm user create --bootstrap-server TARGET --password-file FILE -- {}", word(user)))),
             );
         }
         if !others.is_empty() {
@@ -127,7 +153,7 @@ impl Inventory {
                     format!("{} to be issued again", have(self.tokens, "delegation token")),
                 )
                 .because("A token is valid only in the cluster that made it.")
-                .run("klamm token create"),
+                .run("klamm token create --bootstrap-server TARGET"),
             );
         }
         findings

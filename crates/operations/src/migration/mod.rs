@@ -26,6 +26,8 @@ use crate::{Error, Operation};
 
 /// The topic in which a schema registry keeps its schemas.
 pub const SCHEMAS_TOPIC: &str = "_schemas";
+/// The alias of the old cluster in the state of its copies.
+pub const SOURCE_ALIAS: &str = "old";
 
 const FETCH: i16 = 1;
 /// The oldest release that speaks each newest version of Fetch. A cluster with ZooKeeper tells no more.
@@ -68,6 +70,8 @@ pub struct Inventory {
     pub users: BTreeSet<String>,
     /// The size of one replica of each topic.
     pub sizes: BTreeMap<String, u64>,
+    /// The topics that are on its disks, and that the user may not describe. No move sees them.
+    pub denied_topics: Vec<String>,
     is_klamm: bool,
     is_on_kraft: bool,
     /// Whether it runs the release whose disks Klamm shares.
@@ -120,12 +124,28 @@ impl Inventory {
                 directories.extend(admin.describe_log_dirs(id).await?);
             }
             inventory.measure(&directories);
+            inventory.denied_topics = inventory.find_denied_topics(admin).await?;
             if inventory.is_klamm {
                 let names: Vec<_> = inventory.topics.iter().map(|topic| topic.name.to_string()).collect();
                 inventory.copies = one_setting(admin, TOPIC, names, MIRROR_STATE).await?;
             }
             Ok(inventory)
         })
+    }
+
+    /// A list of topics leaves the denied ones out without an error, and the log directories name all. Asking
+    /// by name tells them from those that were created or deleted in between.
+    async fn find_denied_topics(&self, admin: &Admin) -> Result<Vec<String>, Error> {
+        let listed: BTreeSet<&str> = self.topics.iter().map(|topic| &*topic.name).collect();
+        let mut unlisted: Vec<String> = self.sizes.keys().cloned().collect();
+        unlisted.retain(|name| !name.starts_with("__") && !listed.contains(name.as_str()));
+        if unlisted.is_empty() {
+            return Ok(unlisted);
+        }
+        let mut outcomes = admin.describe_topics(unlisted).await?;
+        outcomes
+            .retain(|(_, it)| it.as_ref().is_err_and(|it| it.code == ErrorCode::TOPIC_AUTHORIZATION_FAILED));
+        Ok(outcomes.into_iter().map(|(name, _)| name).collect())
     }
 
     async fn read_software(&mut self, admin: &Admin, broker: i32) -> Result<(), Error> {
@@ -150,6 +170,11 @@ impl Inventory {
         let klamm =
             one_setting(admin, BROKER, vec![broker.to_string()], "klamm.version").await?.into_values().next();
         self.is_klamm = klamm.is_some();
+        if release == "4.0" {
+            self.definitions
+                .unread
+                .push("Kafka 4.0 cannot list the groups that have settings, so none are copied".to_owned());
+        }
         self.software = match klamm {
             Some(version) => format!("Klamm {version}"),
             None => format!(

@@ -4,10 +4,10 @@ use klamm_config::setting::{Mode, Scope, Status};
 use klamm_config::table;
 use klamm_metadata::mirror_state::MirrorState;
 
-use super::{Inventory, SCHEMAS_TOPIC};
+use super::{Inventory, SCHEMAS_TOPIC, SOURCE_ALIAS};
 use crate::definitions::{ALL_BROKERS, Definitions};
 use crate::doctor::Severity::{Critical, Warning};
-use crate::doctor::{Finding, have, names};
+use crate::doctor::{Finding, end_of_options, have, names, word};
 use crate::units::shown_bytes;
 
 /// The settings of brokers that clients notice, and that no copy of a topic carries.
@@ -63,7 +63,14 @@ impl Inventory {
                 .because("The target has to be another cluster, of this release of Klamm.");
             return vec![finding.step("name the old cluster with --from, and the new one with --to")];
         }
-        let mut findings = Vec::new();
+        let mut findings: Vec<_> = self.other_move(target).into_iter().collect();
+        if self.definitions.acls.is_none() && target.definitions.acls.is_some() {
+            findings.push(
+                Finding::new(Warning, "authorizer", "Only the target has an authorizer")
+                    .because("The old cluster has no ACLs to copy, so the new one may refuse its clients.")
+                    .step("give the clients their rights there before the switch, with klamm acl add"),
+            );
+        }
         let is_copy = |name: &str| {
             let state = target.copies.get(name).and_then(|it| it.parse::<MirrorState>().ok());
             state.is_some_and(|it| it.peer_cluster_id == self.cluster_id)
@@ -77,7 +84,7 @@ impl Inventory {
         if !taken.is_empty() {
             let mend = taken.iter().map(|name| match &***name {
                 SCHEMAS_TOPIC => "# name both registries with --from-registry and --to-registry".to_owned(),
-                _ => format!("klamm topic delete {name} --bootstrap-server TARGET"),
+                _ => format!("klamm topic delete --bootstrap-server TARGET {}{name}", end_of_options(name)),
             });
             let what = format!(
                 "{} a name that the target has already: {}",
@@ -87,6 +94,7 @@ impl Inventory {
             findings.push(
                 Finding::new(Critical, "name-taken", what)
                     .because("A mirror never overwrites a topic.")
+                    .step("only if the records of the target's topics are not needed:")
                     .run_all(mend),
             );
         }
@@ -134,6 +142,27 @@ impl Inventory {
         findings
     }
 
+    /// A mirror knows its copies by the alias, so it would take those of another move for its own.
+    fn other_move(&self, target: &Self) -> Option<Finding> {
+        let is_foreign = |state: &String| {
+            state
+                .parse::<MirrorState>()
+                .is_ok_and(|it| it.peer_alias == SOURCE_ALIAS && it.peer_cluster_id != self.cluster_id)
+        };
+        let foreign: Vec<_> =
+            target.copies.iter().filter(|(_, it)| is_foreign(it)).map(|(name, _)| name).collect();
+        (!foreign.is_empty()).then(|| {
+            Finding::new(
+                Critical,
+                "other-move",
+                format!("The target has topics that were moved from another cluster: {}", names(&foreign)),
+            )
+            .because("Their roles would be taken for the progress of this move.")
+            .step("check --from; a second cluster needs an exact mirror with an alias of its own:")
+            .run("klamm mirror --help")
+        })
+    }
+
     fn other_defaults(&self, target: &Self) -> Option<Finding> {
         let carried = self.definitions_for(&Self::default()).brokers?.remove(ALL_BROKERS)?;
         let differing =
@@ -143,9 +172,10 @@ impl Inventory {
         });
         let (settings, mend): (Vec<_>, Vec<_>) = differing
             .map(|(name, value)| match is_carried(name) {
-                true => {
-                    (name, format!("klamm config set --cluster {name}={value} --bootstrap-server TARGET"))
-                }
+                true => (
+                    name,
+                    format!("klamm config set --cluster {name}={} --bootstrap-server TARGET", word(value)),
+                ),
                 false => (name, format!("# set {name}={value} in the files of the target's nodes")),
             })
             .unzip();

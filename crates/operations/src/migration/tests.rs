@@ -1,8 +1,10 @@
 //! Ways and findings for clusters that no test starts.
 
 use klamm_client::{Partition, Uuid};
+use klamm_metadata::mirror_state::{MirrorRole, MirrorState};
 
 use super::*;
+use crate::doctor::Severity;
 
 fn kafka(settings: &[(&str, &str)]) -> Inventory {
     let partition = Partition {
@@ -74,4 +76,46 @@ fn a_target_needs_room_free_names_and_the_same_defaults() {
         ["name-taken"]
     );
     assert_eq!(checks(&kafka(&[("num.partitions", "6")]), Some(&klamm())), ["other-defaults"]);
+}
+
+#[test]
+fn topics_that_the_user_may_not_see_forbid_the_move() {
+    let report = Inventory { denied_topics: vec!["pay".to_owned()], ..kafka(&[]) }.check(None);
+    let found = &report.findings[0];
+    assert_eq!(
+        (found.severity, &*found.what),
+        (Severity::Critical, "1 topic has ACLs that deny this user: pay")
+    );
+}
+
+#[test]
+fn the_copies_of_another_move_forbid_the_move() {
+    let with_copy = |alias: &str, cluster_id: &str| {
+        let state = MirrorState {
+            role: MirrorRole::Promoted,
+            epoch: 3,
+            peer_alias: alias.to_owned(),
+            peer_cluster_id: cluster_id.to_owned(),
+            peer_topic_id: Uuid::from_u128(8),
+        };
+        let target = Inventory { copies: [("other".to_owned(), state.to_string())].into(), ..klamm() };
+        checks(&kafka(&[]), Some(&target))
+    };
+    assert_eq!(with_copy(SOURCE_ALIAS, "third"), ["other-move"]);
+    assert_eq!([with_copy(SOURCE_ALIAS, "old"), with_copy("east", "third")], [[""; 0]; 2]);
+}
+
+#[test]
+fn rules_of_schemas_and_a_new_authorizer_are_named() {
+    let parse = |text: &str| Definitions::parse(text, &|_| unreachable!()).unwrap();
+    let with_rules = |rules: &str| {
+        let text = format!("schemas: {{subjects: {{a: {{versions: [{{schema: '1', rules: '{rules}'}}]}}}}}}");
+        checks(&Inventory { definitions: parse(&text), ..kafka(&[]) }, None)
+    };
+    assert_eq!(with_rules(r#"{"domainRules": [{"type": "ENCRYPT"}]}"#), ["schema-rules"]);
+    assert_eq!(with_rules(r#"{"domainRules": []}"#), [""; 0]);
+    assert_eq!(
+        checks(&kafka(&[]), Some(&Inventory { definitions: parse("acls: []"), ..klamm() })),
+        ["authorizer"]
+    );
 }
