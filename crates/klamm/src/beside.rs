@@ -1,5 +1,7 @@
 //! The HTTP services that run inside a node, as its clients: the listeners that they dial, and their threads.
+//! They load their settings in the same way when they run alone.
 
+use std::fmt::Display;
 use std::net::SocketAddr;
 use std::path::Path;
 
@@ -10,10 +12,55 @@ use klamm_config::{Layers, Listener, SecurityConfig, SecurityProtocol, propertie
 use klamm_login::JavaOptions;
 use tokio::sync::watch;
 
-use crate::failure::{Context, Failure};
+use crate::failure::{Context, Failure, note};
 
 /// Names and values; the last of a name counts.
 pub(crate) type Settings = Vec<(String, String)>;
+
+/// The configuration of a service, which is set name by name. A later value replaces an earlier one.
+pub(crate) trait Configurable {
+    type Error: Display;
+
+    fn set_one(&mut self, name: &str, value: &str) -> Result<(), Self::Error>;
+
+    fn is_unknown(error: &Self::Error) -> bool;
+
+    /// Takes pairs of an environment variable and its setting. An empty variable counts as unset.
+    fn set_from_environment(&mut self, variables: &[(&str, &str)]) -> Result<(), Failure> {
+        for (variable, name) in variables {
+            if let Some(value) = std::env::var(variable).ok().filter(|value| !value.is_empty()) {
+                self.set_one(name, &value).context(|| (*variable).to_owned())?;
+            }
+        }
+        Ok(())
+    }
+
+    /// An unknown name gets only a note, so that the file of Confluent's service works as it is.
+    fn set_from_file(&mut self, path: Option<&Path>) -> Result<(), Failure> {
+        let Some(path) = path else { return Ok(()) };
+        for property in read_properties(path)? {
+            let place = format!("{}, line {}", path.display(), property.line);
+            match self.set_one(&property.key, &property.value) {
+                Err(error) if Self::is_unknown(&error) => note(&format!("{place}: {error}; it is ignored")),
+                result => result.context(|| place)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes the flags that stand for a setting, and then the pairs of `--set`.
+    fn set_from_flags(
+        &mut self,
+        flags: &[(&str, &Option<String>)],
+        pairs: &[(String, String)],
+    ) -> Result<(), Failure> {
+        let flags = flags.iter().filter_map(|(name, value)| Some((*name, value.as_ref()?)));
+        for (name, value) in flags.chain(pairs.iter().map(|(name, value)| (name.as_str(), value))) {
+            self.set_one(name, value).map_err(|error| Failure::usage(error.to_string()))?;
+        }
+        Ok(())
+    }
+}
 
 /// A service on a thread of its own, so that it never delays the broker.
 pub(crate) struct Running(watch::Sender<()>);

@@ -10,7 +10,7 @@ use klamm_config::{Listener, SecurityProtocol};
 use klamm_registry::{Client, Config, ConfigError, Server, ServerError};
 
 use crate::arguments::key_value;
-use crate::beside::{self, Running, read_properties, text};
+use crate::beside::{self, Configurable, Running, read_properties, text};
 use crate::failure::{Context, Failure, note};
 use crate::signals::server_asked_to_stop;
 use crate::validation;
@@ -64,28 +64,24 @@ impl Registry {
     /// Flags count over the file, and the file over the environment.
     fn config(&self) -> Result<Config, Failure> {
         let mut config = Config::default();
-        if let Some(servers) = std::env::var("KLAMM_BOOTSTRAP").ok().filter(|servers| !servers.is_empty()) {
-            config.set(BOOTSTRAP_SERVERS, &servers).map_err(failure)?;
-        }
-        self.config.iter().try_for_each(|path| read(path, &mut config))?;
+        config.set_from_environment(&[("KLAMM_BOOTSTRAP", BOOTSTRAP_SERVERS)])?;
+        config.set_from_file(self.config.as_deref())?;
         let flags = [("listeners", &self.listen), (BOOTSTRAP_SERVERS, &self.bootstrap_server)];
-        let flags = flags.into_iter().filter_map(|(name, value)| Some((name, value.as_ref()?)));
-        for (name, value) in flags.chain(self.set.iter().map(|(name, value)| (name.as_str(), value))) {
-            config.set(name, value).map_err(|error| Failure::usage(error.to_string()))?;
-        }
+        config.set_from_flags(&flags, &self.set)?;
         Ok(config)
     }
 }
 
-fn read(path: &Path, config: &mut Config) -> Result<(), Failure> {
-    for property in read_properties(path)? {
-        let place = format!("{}, line {}", path.display(), property.line);
-        match config.set(&property.key, &property.value) {
-            Err(unknown @ ConfigError::Unknown(_)) => note(&format!("{place}: {unknown}; it is ignored")),
-            result => result.context(|| place)?,
-        }
+impl Configurable for Config {
+    type Error = ConfigError;
+
+    fn set_one(&mut self, name: &str, value: &str) -> Result<(), ConfigError> {
+        self.set(name, value)
     }
-    Ok(())
+
+    fn is_unknown(error: &ConfigError) -> bool {
+        matches!(error, ConfigError::Unknown(_))
+    }
 }
 
 /// The registry that `klamm.registry.listener` asks for. It is a client of its own broker.
@@ -147,7 +143,7 @@ impl InBroker {
 
         let mut config = Config::default();
         settings.iter().try_for_each(|(name, value)| config.set(name, value)).context(|| NAME.to_owned())?;
-        file.into_iter().try_for_each(|path| read(path, &mut config))?;
+        config.set_from_file(file)?;
         let validates = text(layers, validation::URL).is_none();
         Ok(Some(Self { config, store: store.cloned(), callers: callers.cloned(), validates }))
     }

@@ -9,7 +9,7 @@ use klamm_config::load::Loaded;
 use klamm_rest::{Config, ConfigError, Server};
 
 use crate::arguments::key_value;
-use crate::beside::{self, Running, read_properties, text};
+use crate::beside::{self, Configurable, Running, read_properties, text};
 use crate::failure::{Context, Failure, note};
 use crate::signals::server_asked_to_stop;
 
@@ -57,32 +57,27 @@ impl Rest {
     /// Flags count over the file, and the file over the environment.
     fn config(&self) -> Result<Config, Failure> {
         let mut config = Config::default();
-        for (variable, name) in
-            [("KLAMM_BOOTSTRAP", BOOTSTRAP_SERVERS), ("KLAMM_REGISTRY", "schema.registry.url")]
-        {
-            if let Some(value) = std::env::var(variable).ok().filter(|value| !value.is_empty()) {
-                config.set(name, &value).context(|| variable.to_owned())?;
-            }
-        }
-        self.config.iter().try_for_each(|path| read(path, &mut config))?;
+        config.set_from_environment(&[
+            ("KLAMM_BOOTSTRAP", BOOTSTRAP_SERVERS),
+            ("KLAMM_REGISTRY", "schema.registry.url"),
+        ])?;
+        config.set_from_file(self.config.as_deref())?;
         let flags = [("listeners", &self.listen), (BOOTSTRAP_SERVERS, &self.bootstrap_server)];
-        let flags = flags.into_iter().filter_map(|(name, value)| Some((name, value.as_ref()?)));
-        for (name, value) in flags.chain(self.set.iter().map(|(name, value)| (name.as_str(), value))) {
-            config.set(name, value).map_err(|error| Failure::usage(error.to_string()))?;
-        }
+        config.set_from_flags(&flags, &self.set)?;
         Ok(config)
     }
 }
 
-fn read(path: &Path, config: &mut Config) -> Result<(), Failure> {
-    for property in read_properties(path)? {
-        let place = format!("{}, line {}", path.display(), property.line);
-        match config.set(&property.key, &property.value) {
-            Err(unknown @ ConfigError::Unknown(_)) => note(&format!("{place}: {unknown}; it is ignored")),
-            result => result.context(|| place)?,
-        }
+impl Configurable for Config {
+    type Error = ConfigError;
+
+    fn set_one(&mut self, name: &str, value: &str) -> Result<(), ConfigError> {
+        self.set(name, value)
     }
-    Ok(())
+
+    fn is_unknown(error: &ConfigError) -> bool {
+        matches!(error, ConfigError::Unknown(_))
+    }
 }
 
 /// The proxy that `klamm.rest.listener` asks for. It never gets the node's login or key store for its clients.
@@ -112,7 +107,7 @@ impl OfNode {
         let mut config = Config::default();
         settings.iter().try_for_each(|(name, value)| config.set(name, value)).context(|| NAME.to_owned())?;
         let file = text(layers, "klamm.rest.config.file").map(Path::new);
-        file.into_iter().try_for_each(|path| read(path, &mut config))?;
+        config.set_from_file(file)?;
         let own = file.map(read_properties).transpose()?.unwrap_or_default();
         let names_brokers = own.iter().any(|it| it.key.trim_start_matches("client.") == BOOTSTRAP_SERVERS);
         let listener = Some(listener).filter(|_| !names_brokers);
