@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 
 use klamm_config::pattern::{MatchError, Pattern};
 
+use crate::moment::Moment;
 use crate::number::Number;
 use crate::{Error, Json, Path, Record, parse};
 
@@ -105,8 +106,8 @@ fn any<T>(items: &[T], test: impl Fn(&T) -> Verdict) -> Verdict {
     items.iter().map(test).find(|verdict| *verdict != Ok(false)).unwrap_or(Ok(false))
 }
 
-/// The literal decides how to compare. A string may hold a number, since Avro's decimals and Protobuf's 64-bit
-/// integers are decoded to strings.
+/// The literal decides how to compare. A string may hold a number, since Avro's decimals are decoded
+/// to strings.
 fn order(json: &Json<'_>, literal: &Literal) -> Option<Ordering> {
     match (json, literal) {
         (Json::Null, Literal::Null) => Some(Ordering::Equal),
@@ -114,8 +115,17 @@ fn order(json: &Json<'_>, literal: &Literal) -> Option<Ordering> {
             Some(Number::parse(digits)?.compare(number))
         }
         (Json::Number(_) | Json::Text(_) | Json::Bool(_), Literal::Text(text)) => {
-            Some((*json.text()).cmp(text))
+            Some(order_by_meaning(json, text).unwrap_or_else(|| (*json.text()).cmp(text)))
         }
+        _ => None,
+    }
+}
+
+/// As text, 100 would be less than "20", and `2025-01-31T10:00Z` later than "2025-01-31 14:00".
+fn order_by_meaning(json: &Json<'_>, literal: &str) -> Option<Ordering> {
+    match json {
+        Json::Number(digits) => Some(Number::parse(digits)?.compare(&Number::parse(literal)?)),
+        Json::Text(text) => Some(Moment::parse(text)?.cmp(&Moment::parse(literal)?)),
         _ => None,
     }
 }

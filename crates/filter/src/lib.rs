@@ -15,6 +15,7 @@
 mod condition;
 mod json;
 mod limits;
+mod moment;
 mod number;
 mod parse;
 mod path;

@@ -23,6 +23,7 @@ fn conditions_mean_what_the_manual_says() {
         amount = 100.1 AND amount == 1001e-1 and amount <= 100.1 and amount >= 100.1
         id = 9007199254740993 and id > 9007199254740992 and id != 9007199254740992
         price > 9 and price = 12.5 and price != "12.5"
+        amount > "20" and amount = "100.1" and @offset > "9" and price < "9"
         huge > 1e399 and huge < 1.0000000000000000000001e400
         paid = true and paid != false and note = null and absent = null and note exists
         items.sku = "b" and items[0].sku = 'a' and items.n > 2 and tags = "y" and tags != "z"
@@ -49,6 +50,33 @@ fn conditions_mean_what_the_manual_says() {
         for line in lines.lines() {
             assert_eq!(parse(line).unwrap().matches(&order()), Ok(expected), "{line}");
         }
+    }
+}
+
+#[test]
+fn dates_with_a_time_compare_as_moments() {
+    for (field, test) in [
+        ("2025-01-31T10:00:00.000Z", "< '2025-01-31 14:00'"),
+        ("2025-01-31T10:00:00.000Z", "= '2025-01-31T10:00:00Z'"),
+        ("2025-01-31T10:00:00.000000000001Z", "> '2025-01-31T10:00Z'"),
+        ("2025-01-31T10:00:00.10", "< '2025-01-31T10:00:00.9'"),
+        ("2024-03-01T00:30+01:00", "= '2024-02-29 23:30'"),
+        ("2100-03-01 00:30:00+01", "= '2100-02-28 23:30'"),
+        ("2024-12-31T20:00-0530", "= '2025-01-01T01:30Z'"),
+        ("2025-01-31T10:00Z", ">= '2025-01'"),
+        ("2025-01-31T10:00 or so", "!= '2025-01-31T10:00'"),
+    ] {
+        let value = format!(r#"{{"at":"{field}"}}"#);
+        let holds =
+            |filter: String| parse(&filter).unwrap().matches(&Record::new(None, Some(value.as_bytes())));
+        assert_eq!(holds(format!("at {test}")), Ok(true), "{field} {test}");
+    }
+    let (mut random, filter) = (Random::new(4), parse("@value = '2025-01-31 10:00'").unwrap());
+    for _ in 0..5000 {
+        let end = soup(&mut random, &["T", "10", ":", "0", "+", "-", ".", "Z", "ä", "T10:00"], 6);
+        let text = format!("2025-01-31{end}");
+        let is_equal = filter.matches(&Record::new(None, Some(text.as_bytes()))).unwrap();
+        assert!(!is_equal || text.starts_with("2025-01-31T"), "{text}");
     }
 }
 
