@@ -72,6 +72,12 @@ impl<'r> Content<'r> {
         bytes.try_into().map(i64::from_be_bytes).or(short).ok()
     }
 
+    /// Returns the reason if the data names a schema and could not be decoded with it.
+    pub(super) fn decoding_failure(&self) -> Option<&String> {
+        let Self::Bytes(_, reason) = self else { return None };
+        reason.as_ref().filter(|_| self.integer().is_none())
+    }
+
     pub(crate) fn preview(&self) -> Markup {
         html! {
             @match self {

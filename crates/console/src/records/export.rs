@@ -12,7 +12,7 @@ use axum::response::{IntoResponse, Response};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use futures_util::{StreamExt, stream};
 use klamm_client::{Consumer, Event, Records, StartAt, TopicPartition};
-use klamm_filter::Json;
+use klamm_filter::{Filter, Json};
 use serde_json::json;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, timeout};
@@ -143,8 +143,14 @@ impl Export {
             if let Some(reason) = self.query.reader.decoder.outage() {
                 return Err(Problem::unavailable(format!("Records cannot be decoded: {reason}.")));
             }
-            if !self.query.admits(&seen) {
-                self.query.given_up.take().map_or(Ok(()), |reason| Err(Problem::invalid(reason)))?;
+            let is_match = self.query.admits(&seen);
+            if let Some(gap) = self.query.omission().or_else(|| self.unread_field(&seen, is_match)) {
+                let place = format!("partition {}, offset {}", seen.partition, seen.offset);
+                return Err(Problem::invalid(format!(
+                    "The export would not be complete: at {place}, {gap}."
+                )));
+            }
+            if !is_match {
                 continue;
             }
             if seen.has_more_headers {
@@ -159,6 +165,14 @@ impl Export {
             }
         }
         Ok(())
+    }
+
+    /// A page warns of records that are not decoded. A file cannot, and would lack a match or have empty cells.
+    fn unread_field(&self, seen: &Seen<'_>, is_match: bool) -> Option<String> {
+        let columns = self.query.columns.iter().filter(|_| is_match && self.format == Format::Csv);
+        let mut paths = self.query.filter.iter().flat_map(Filter::paths).chain(columns);
+        let path = paths.find(|path| seen.cannot_read(path))?;
+        Some(format!("the record cannot be decoded, so its field {path} is unknown"))
     }
 
     fn csv_line(&self, seen: &Seen<'_>) -> String {

@@ -31,7 +31,7 @@ pub(super) struct Query {
     pub(super) warnings: Vec<String>,
     decoding_failure: Option<String>,
     /// The reason if the filter had no verdict on a record.
-    pub(super) given_up: Option<String>,
+    given_up: Option<String>,
     has_opaque_records: bool,
     masked_in_some: Option<String>,
     key: Option<String>,
@@ -158,7 +158,7 @@ impl Query {
             return false;
         }
         for content in [&seen.key, &seen.value] {
-            if let (Content::Bytes(_, Some(reason)), None) = (content, content.integer()) {
+            if let Some(reason) = content.decoding_failure() {
                 self.decoding_failure.get_or_insert_with(|| reason.clone());
             }
         }
@@ -172,6 +172,12 @@ impl Query {
                 let verdict = filter.matches(&fields);
                 verdict.inspect_err(|error| self.given_up = Some(error.to_string())) == Ok(true)
             })
+    }
+
+    /// Returns the first reason why [`Self::admits`] has left a record out without a verdict.
+    pub(super) fn omission(&self) -> Option<String> {
+        let masked = self.masked_in_some.as_ref().map(|part| format!("the {part} is masked for you"));
+        masked.or_else(|| self.given_up.clone())
     }
 
     /// Returns all reasons why the result may be incomplete.

@@ -1,6 +1,7 @@
 //! The one way from a fetched record to what a visitor sees of it: decoded first, then masked.
 
 use klamm_client::Record;
+use klamm_filter::{Part, Path};
 use klamm_registry::Payload;
 
 use super::content::{Content, Decoder};
@@ -28,6 +29,8 @@ pub(crate) struct Seen<'r> {
     pub(crate) headers: Vec<(&'r [u8], Content<'r>)>,
     pub(crate) has_more_headers: bool,
     pub(crate) mask: Mask,
+    is_key_undecoded: bool,
+    is_value_undecoded: bool,
 }
 
 impl Reader {
@@ -61,6 +64,8 @@ impl Reader {
             partition,
             offset: record.offset,
             timestamp_ms: record.timestamp,
+            is_key_undecoded: key.decoding_failure().is_some(),
+            is_value_undecoded: value.decoding_failure().is_some(),
             key: beside_value(&mask, key, mask.shows_key()),
             value: masked_value(&mask, value),
             headers: headers.collect(),
@@ -71,6 +76,13 @@ impl Reader {
 }
 
 impl Seen<'_> {
+    /// Returns whether this is a field of a key or value that could not be decoded, and so only seems missing.
+    pub(super) fn cannot_read(&self, path: &Path) -> bool {
+        let is_undecoded =
+            if *path.part() == Part::Key { self.is_key_undecoded } else { self.is_value_undecoded };
+        is_undecoded && path.names().next().is_some()
+    }
+
     /// Returns the record for filters and columns.
     pub(crate) fn fields(&self) -> klamm_filter::Record<'_> {
         klamm_filter::Record::new(self.key.bytes(), self.value.bytes())

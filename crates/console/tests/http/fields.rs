@@ -87,6 +87,22 @@ async fn an_export_has_all_matches_or_is_refused() {
 }
 
 #[tokio::test]
+async fn an_export_is_refused_if_it_needs_a_field_of_an_undecoded_record() {
+    let Site { visitor, producer, broker: _broker } = Site::new().await;
+    let record = ProducerRecord::new("t").partition(0).value(b"\0\0\0\0\x07avro".as_slice());
+    producer.send(record).await.unwrap().await.unwrap();
+    for file in ["export.jsonl?filter=amount>0", "export.csv?columns=amount"] {
+        visitor
+            .get(&format!("/topics/t/{file}"))
+            .await
+            .is(400)
+            .has("partition 0, offset 0")
+            .has("field amount");
+    }
+    visitor.get("/topics/t/export.jsonl?filter=@offset=0&columns=amount").await.is(200).has("value_base64");
+}
+
+#[tokio::test]
 async fn a_record_is_sent_again_exactly_and_a_dead_letter_goes_back() {
     let Site { visitor, producer, broker: _broker } = Site::new().await;
     visitor.post("/new-topic", &[("name", "dead"), ("partitions", "1")]).await.is(303);

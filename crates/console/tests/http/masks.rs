@@ -58,7 +58,9 @@ async fn no_address_gives_masked_data_away() {
     }
     addresses.dedup();
     let columns = "?columns=email,eMail,@key,@value,@header.user,@header.trace";
-    addresses.extend(["", "/export.csv"].map(|file| format!("/topics/customers{file}{columns}")));
+    addresses.push(format!("/topics/customers{columns}"));
+    // The record that cannot be decoded would end the export.
+    addresses.push(format!("/topics/customers/export.csv{columns}&filter=@offset!=2"));
     // Hex dumps and Base64 would have the word in other letters; `U0VDUk` is its start in Base64.
     let leaks = |html: &str| ["SECRET", "53 45 43", "U0VDUk", "base64"].iter().any(|it| html.contains(it));
     for address in &addresses {
