@@ -52,6 +52,10 @@ pub(super) async fn show(visit: &Visit) -> Result<Page> {
         (around(writers, &names), around(readers, &names));
     let content = html! {
         @if let Some(problem) = unknown { p.notice.warning { "Connectors are not drawn. " (problem.text) } }
+        @if !sample.exists() { p.notice.plain { "Asking the cluster… Producers and readers are not drawn yet." } }
+        @if sample.group_count > Some(sample.groups.len()) {
+            p.notice.plain { "Readers are known for only " (count(sample.groups.len())) " of " (known(sample.group_count, count)) " groups." }
+        }
         @if names.is_empty() {
             (empty("Nothing to draw", "No topic that you may see fits."))
         } @else {
