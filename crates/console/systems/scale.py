@@ -59,9 +59,9 @@ def main() -> None:
         later_visits = [max(visit(console, page)[1] for _ in range(3)) for page in PAGES.split()]
     print(f"{topics} topics, {groups} groups: seconds until an answer at the first visit, until the full answer")
     print("at that visit, and until the full answer at the worst of three later ones")
-    for page, (first, full), later in zip(PAGES.split(), first_visits, later_visits, strict=True):
-        print(f"{first:6.2f} {full:6.2f} {later:6.2f}  {page}")
-    if max([first for first, _ in first_visits] + later_visits) > 1:
+    for page, (answer, full), later in zip(PAGES.split(), first_visits, later_visits, strict=True):
+        print(f"{answer:6.2f} {full:6.2f} {later:6.2f}  {page}")
+    if max([answer for answer, _ in first_visits] + later_visits) > 1:
         sys.exit("a first answer, or the full answer of a later visit, took longer than a second")
 
 
