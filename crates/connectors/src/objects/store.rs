@@ -78,9 +78,20 @@ impl Location {
         if bucket.is_empty() || bucket != crate::names::topic_name(bucket) {
             return Err(Error::config(format!("{bucket_setting} has no valid bucket name")));
         }
+        let builder = builder.with_region(config.get::<String>("s3.region")?);
+        // The client panics at its first request if one of these does not fit into a header.
+        for (name, key) in [
+            ("the access key id", AmazonS3ConfigKey::AccessKeyId),
+            ("the session token", AmazonS3ConfigKey::Token),
+            ("s3.region", AmazonS3ConfigKey::Region),
+        ] {
+            if builder.get_config_value(&key).is_some_and(|it| !it.chars().all(|c| matches!(c, ' '..='~'))) {
+                let fault = "has a control character or a character outside ASCII";
+                return Err(Error::config(format!("{name} {fault}")));
+            }
+        }
         let store = builder
             .with_config(AmazonS3ConfigKey::S3Endpoint, endpoint)
-            .with_region(config.get::<String>("s3.region")?)
             .with_bucket_name(bucket)
             // Not every compatible service has the bulk request.
             .with_disable_bulk_delete(true)
