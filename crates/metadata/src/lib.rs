@@ -21,6 +21,7 @@ mod image_records;
 pub mod loader;
 pub mod log_batch;
 pub mod metadata_version;
+pub mod mirror_progress;
 pub mod mirror_state;
 pub mod partition;
 mod partition_update;

@@ -4,16 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use klamm_client::{Admin, IsolationLevel, OffsetSpec, Topic, TopicPartition};
+use klamm_metadata::mirror_progress::{GROUP_PREFIX, Recorded, SILENCE_MS_MAX};
 use klamm_metadata::mirror_state::MirrorRole;
 
 use crate::Operation;
 use crate::policies::Policies;
-
-/// An exact mirror records its progress as the offsets of a group with this name and the source's alias. Their
-/// metadata is the time of the source's last answer, the source's end offset, and any problem.
-const GROUP_PREFIX: &str = "__klamm-exact-mirror.";
-/// A running mirror records an answer of the source more often than this.
-const SILENCE_MS_MAX: i64 = 15_000;
 
 /// A topic that has a role in an exact mirror.
 #[derive(Clone, Debug)]
@@ -73,17 +68,14 @@ pub fn exact<'a>(admin: &'a Admin, policies: &'a Policies) -> Operation<'a, Vec<
             let is_copy = |it: &&mut Exact| it.peer == peer && it.role.is_mirrored();
             let mut seen_ms = None;
             let offsets = admin.list_group_offsets(&format!("{GROUP_PREFIX}{peer}"), None).await;
-            for (name, recorded) in offsets.unwrap_or_default() {
-                let mut fields = recorded.metadata.splitn(3, ' ');
-                let mut number = || fields.next()?.parse::<i64>().ok();
-                let Some((time_ms, source_end)) = number().zip(number()) else { continue };
+            for (name, committed) in offsets.unwrap_or_default() {
+                let Some(recorded) = Recorded::parse(&committed.metadata) else { continue };
                 // Only partitions that have changed are recorded, so the newest time stands for all.
-                seen_ms = seen_ms.max(Some(time_ms));
+                seen_ms = seen_ms.max(Some(recorded.seen_ms));
                 let Some(copy) = all.get_mut(&*name.topic).filter(is_copy) else { continue };
-                let lag = source_end.saturating_sub(recorded.offset).max(0);
+                let lag = recorded.source_end_offset.saturating_sub(committed.offset).max(0);
                 copy.lag = Some(copy.lag.unwrap_or(0).saturating_add(lag));
-                let problem = fields.next().filter(|text| !text.is_empty()).map(str::to_owned);
-                copy.problem = copy.problem.take().or(problem);
+                copy.problem = copy.problem.take().or(recorded.problem);
             }
             all.values_mut().filter(is_copy).for_each(|copy| copy.seen_ms = seen_ms);
         }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use klamm_client::{GroupOffset, TopicPartition};
 use klamm_connect::{Context, Error};
+use klamm_metadata::mirror_progress::GROUP_PREFIX;
 use klamm_metadata::mirror_state::MirrorState;
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::offset_commit_request::{
@@ -14,7 +15,6 @@ use klamm_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use klamm_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use klamm_protocol::messages::{ListGroupsRequest, OffsetCommitRequest, OffsetFetchRequest};
 
-use super::progress::GROUP_PREFIX;
 use super::requests::by_topic;
 use super::site::{Place, Site};
 

@@ -35,5 +35,3 @@ pub(super) const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) const PROBLEM_CHARS_MAX: usize = 600;
 /// Unchanged offsets are checked again after this time, because the target may have expired them.
 pub(super) const OFFSETS_RECHECK: Duration = Duration::from_secs(60);
-/// A mirror that has recorded no answer of the source for so long is taken to be stopped.
-pub(super) const SILENCE_MS_MAX: i64 = 15_000;

@@ -1,7 +1,4 @@
 //! How far each partition is copied, and its record on the target.
-//!
-//! The record is the committed offsets of a group of the mirror's own. Their metadata has the source's end
-//! offset, so that a promotion can say what is missing when the source is gone.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -9,19 +6,16 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use klamm_client::{GroupOffset, TopicPartition};
 use klamm_connect::Error;
+use klamm_metadata::mirror_progress::{GROUP_PREFIX, Recorded, SILENCE_MS_MAX};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::limits::{
     OFFSETS_RECHECK, PROBLEM_CHARS_MAX, PROGRESS_INTERVAL, QUIET_FAILURES, RETRY_PAUSE_MAX, RETRY_PAUSE_MIN,
-    SILENCE_MS_MAX,
 };
 use super::settings::FOLLOW_TRUNCATION;
 use super::site::Place;
 use super::{Mirror, MirrorRole};
-
-/// The beginning of the names of the groups that hold the records.
-pub(super) const GROUP_PREFIX: &str = "__klamm-exact-mirror.";
 
 /// A partition in both clusters.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -202,24 +196,6 @@ impl Progress {
             .get_mut(route.name())
             .filter(|(known, _)| known == route)
             .map(|(_, standing)| act(standing))
-    }
-}
-
-/// A partition's record on the target.
-pub(super) struct Recorded {
-    pub(super) seen_ms: i64,
-    pub(super) source_end_offset: i64,
-    pub(super) problem: Option<String>,
-}
-
-impl Recorded {
-    fn parse(metadata: &str) -> Option<Self> {
-        let mut fields = metadata.splitn(3, ' ');
-        Some(Self {
-            seen_ms: fields.next()?.parse().ok()?,
-            source_end_offset: fields.next()?.parse().ok()?,
-            problem: fields.next().filter(|text| !text.is_empty()).map(str::to_owned),
-        })
     }
 }
 

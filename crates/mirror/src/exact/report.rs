@@ -6,15 +6,14 @@ use std::ops::Range;
 use futures_util::future::LocalBoxFuture;
 use klamm_client::TopicPartition;
 use klamm_connect::Error;
+use klamm_metadata::mirror_progress::{Recorded, SILENCE_MS_MAX};
 use klamm_metadata::mirror_state::{MIRROR_STATE, MirrorRole};
 
 use super::Mirror;
 use super::batches::Run;
 use super::compare::RemoteLog;
 use super::groups::Group;
-use super::limits::SILENCE_MS_MAX;
 use super::plan::{Pair, Step, Surveys};
-use super::progress::Recorded;
 use super::requests::Bound;
 use super::site::{Answers, Place, TopicView, set};
 use super::tail::has_records;

@@ -7,12 +7,13 @@ use klamm_client::{
     Admin, AlterConfig, BrokerConnection, ConfigChange, ConfigResource, Topic, TopicPartition,
 };
 use klamm_connect::{Context, Error};
+use klamm_metadata::mirror_progress::SILENCE_MS_MAX;
 use klamm_metadata::mirror_state::{MIRROR_STATE, MirrorRole, MirrorState};
 use klamm_protocol::Uuid;
 
 use super::Environment;
 use super::configs::{self, Configs};
-use super::limits::{API_TIMEOUT_MS_MAX, SILENCE_MS_MAX};
+use super::limits::API_TIMEOUT_MS_MAX;
 use crate::{Flow, Side};
 
 /// The settings that a survey reads.
