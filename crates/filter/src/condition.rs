@@ -4,9 +4,8 @@ use std::cmp::Ordering;
 
 use klamm_config::pattern::{MatchError, Pattern};
 
-use crate::moment::Moment;
 use crate::number::Number;
-use crate::{Error, Json, Path, Record, parse};
+use crate::{Error, Json, Path, Record, moment, parse};
 
 type Verdict = Result<bool, MatchError>;
 
@@ -125,7 +124,7 @@ fn order(json: &Json<'_>, literal: &Literal) -> Option<Ordering> {
 fn order_by_meaning(json: &Json<'_>, literal: &str) -> Option<Ordering> {
     match json {
         Json::Number(digits) => Some(Number::parse(digits)?.compare(&Number::parse(literal)?)),
-        Json::Text(text) => Some(Moment::parse(text)?.cmp(&Moment::parse(literal)?)),
+        Json::Text(text) => Some(moment::parse(text)?.cmp(&moment::parse(literal)?)),
         _ => None,
     }
 }
