@@ -13,7 +13,7 @@ from cluster import SCHEMALESS, Broker, Settings, Worker
 from debezium import KafkaWorker, failures, jars
 from servers import becomes, until
 
-from tables.lake import Catalog, table
+from tables.lake import Catalog, duckdb_at, table
 
 # The worker with the default buffer.bytes, the index and the upkeep stays below this.
 MEMORY_BUDGET_MIB = 256
@@ -52,7 +52,7 @@ def cpu_seconds(worker: Worker) -> float:
 
 def rows(name: str) -> int:
     snapshot = table(catalog.url, name).current_snapshot()
-    return int(snapshot.summary["total-records"]) - int(snapshot.summary["total-position-deletes"]) if snapshot else 0
+    return int(snapshot.summary["total-records"]) if snapshot else 0
 
 
 def measure(name: str, worker: Worker, is_done: Callable[[], bool], *settings: Settings) -> tuple[float, int]:
@@ -104,10 +104,12 @@ for keys in (options.keys or [1_000_000, 10_000_000]) if "keys" in options.parts
         return f'{{"id":{n if n < keys else (n - keys) * 10}}}|{{"n":{n}}}'
 
     def has_all(name: str = name, keys: int = keys, changes: int = changes) -> bool:
-        return (
-            f'"0":{changes}}}' in table(catalog.url, name).properties.get(f"klamm.offsets.{name}", "")
-            and rows(name) == keys
-        )
+        if f'"0":{changes}}}' not in table(catalog.url, name).properties.get(f"klamm.offsets.{name}", ""):
+            return False
+        # The totals of a snapshot count a delete twice after a merge has moved it, so a reader counts the rows.
+        found = duckdb_at(catalog.url).execute(f"SELECT count(*), sum(id) FROM lake.default.{name}").fetchone()
+        assert found == (keys, keys * (keys - 1) // 2), found
+        return True
 
     fill(name, changes, change)
     own(name, name, has_all, {"mode": "upsert"}, WITH_UPKEEP)
