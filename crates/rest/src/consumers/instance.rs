@@ -6,9 +6,10 @@
 //! - A record that cannot be decoded, or a partition that cannot be read, fails every read until a seek.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_client::{ConsumeError, Consumer, ConsumerRecord, StartAt, TopicPartition};
+use klamm_client::{ConsumeError, Consumer, ConsumerRecord, ErrorCode, StartAt, TopicPartition};
 use klamm_net::HeldToken;
 use klamm_registry::{Deserializer, Payload};
 use serde_json::Value;
@@ -36,13 +37,14 @@ pub(super) struct Instance {
     delivered: BTreeMap<TopicPartition, ConsumerRecord>,
     /// By the partition that has failed; `None` for the group.
     failures: BTreeMap<Option<TopicPartition>, Problem>,
+    /// Whether the subscription was made again after the group had refused it.
+    is_second_attempt: bool,
 }
 
-#[derive(PartialEq)]
 pub(super) enum Source {
     Nothing,
     Topics(Vec<String>),
-    Pattern,
+    Pattern(Arc<dyn Fn(&str) -> bool + Send + Sync>),
     Assigned,
 }
 
@@ -66,6 +68,7 @@ impl Instance {
             ready: VecDeque::new(),
             delivered: BTreeMap::new(),
             failures: BTreeMap::new(),
+            is_second_attempt: false,
         }
     }
 
@@ -89,8 +92,21 @@ impl Instance {
             let _ = self.consumer.seek(record.topic_partition(), StartAt::Offset(record.offset()));
         }
         self.failures.clear();
-        self.source = source;
+        (self.source, self.is_second_attempt) = (source, false);
         positions
+    }
+
+    /// Gives the consumer the topics or the pattern of its source.
+    pub(super) fn subscribe(&self) -> Result<()> {
+        match &self.source {
+            Source::Topics(topics) => self.consumer.subscribe(topics)?,
+            Source::Pattern(matches) => {
+                let matches = Arc::clone(matches);
+                self.consumer.subscribe_matching(move |topic| matches(topic))?;
+            }
+            Source::Nothing | Source::Assigned => {}
+        }
+        Ok(())
     }
 
     pub(super) fn seek(&mut self, partition: &TopicPartition, start: StartAt) -> Result<()> {
@@ -104,7 +120,7 @@ impl Instance {
 
     /// Returns a JSON list of records with at most `bytes_max` of keys and values, or with one larger record.
     pub(super) async fn read(&mut self, deadline: Instant, bytes_max: usize) -> Result<String> {
-        if self.source == Source::Nothing {
+        if matches!(self.source, Source::Nothing) {
             let problem =
                 "Illegal state: Consumer is not subscribed to any topics or assigned any partitions";
             return Err(Problem::new(ILLEGAL_STATE, problem));
@@ -127,7 +143,7 @@ impl Instance {
         Ok(format!("[{}]", list.join(",")))
     }
 
-    /// A consumer that may not see its group keeps looking for the coordinator, and would seem to have no records.
+    /// A read that ends before the consumer has heard from its group would seem to have no records.
     async fn check_group(&self, deadline: Instant) -> Result<()> {
         let assigned = self.consumer.assignment();
         if !assigned.is_empty() && assigned.iter().all(|it| self.consumer.position(it).is_some()) {
@@ -182,6 +198,14 @@ impl Instance {
             ConsumeError::NoOffset { partition }
             | ConsumeError::Corrupt { partition, .. }
             | ConsumeError::Partition { partition, .. } => Some(partition.clone()),
+            // The refusal may be older than a right that the caller has got since.
+            ConsumeError::Group { code: ErrorCode::GROUP_AUTHORIZATION_FAILED, .. }
+                if !self.is_second_attempt =>
+            {
+                self.is_second_attempt = true;
+                self.consumer.unsubscribe();
+                return self.subscribe();
+            }
             ConsumeError::Group { .. } => None,
             _ => return Err(error.into()),
         };

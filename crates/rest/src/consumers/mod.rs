@@ -4,6 +4,7 @@ mod instance;
 mod instances;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -108,15 +109,15 @@ pub(crate) async fn delete(call: Call, _: Body) -> Result<Response> {
 pub(crate) async fn subscribe(call: Call, body: Body) -> Result<Response> {
     let wanted: Subscription = call.required(body).await?;
     let mut instance = call.proxy.instances.get(&call).await?;
-    if instance.source == Source::Assigned {
+    if matches!(instance.source, Source::Assigned) {
         return Err(exclusive());
     }
     match (wanted.topics, wanted.topic_pattern) {
         (Some(topics), None) if topics.is_empty() => end_source(&mut instance),
         (Some(topics), None) => {
             check_visible(&call, topics.iter().map(String::as_str)).await?;
-            instance.change_source(Source::Topics(topics.clone()));
-            instance.consumer.subscribe(topics)?;
+            instance.change_source(Source::Topics(topics));
+            instance.subscribe()?;
         }
         (None, Some(pattern)) => {
             let pattern = Pattern::new(&pattern)
@@ -125,8 +126,8 @@ pub(crate) async fn subscribe(call: Call, body: Body) -> Result<Response> {
             let linear = pattern.to_whole_regex();
             let linear =
                 linear.ok_or_else(|| Problem::new(422, "topic_pattern may not look around or refer back"))?;
-            instance.change_source(Source::Pattern);
-            instance.consumer.subscribe_matching(move |topic| linear.is_match(topic))?;
+            instance.change_source(Source::Pattern(Arc::new(move |topic| linear.is_match(topic))));
+            instance.subscribe()?;
         }
         (Some(_), Some(_)) => return Err(exclusive()),
         (None, None) => return Err(Problem::new(422, "The request needs topics or topic_pattern")),
@@ -138,7 +139,7 @@ pub(crate) async fn subscription(call: Call, _: Body) -> Result<Response> {
     let instance = call.proxy.instances.get(&call).await?;
     let topics: BTreeSet<_> = match &instance.source {
         Source::Topics(topics) => topics.iter().cloned().collect(),
-        Source::Pattern => instance.consumer.assignment().iter().map(|it| it.topic.to_string()).collect(),
+        Source::Pattern(_) => instance.consumer.assignment().iter().map(|it| it.topic.to_string()).collect(),
         Source::Nothing | Source::Assigned => BTreeSet::new(),
     };
     ok(&json!({"topics": topics}))
@@ -153,7 +154,7 @@ pub(crate) async fn assign(call: Call, body: Body) -> Result<Response> {
     let partitions = partitions(&call, body).await?;
     let mut instance = call.proxy.instances.get(&call).await?;
     match instance.source {
-        Source::Topics(_) | Source::Pattern => return Err(exclusive()),
+        Source::Topics(_) | Source::Pattern(_) => return Err(exclusive()),
         _ if partitions.is_empty() => end_source(&mut instance),
         _ => {
             check_visible(&call, partitions.iter().map(|it| &*it.topic)).await?;
