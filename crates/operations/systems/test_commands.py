@@ -180,6 +180,8 @@ class Doctor(Case):
             thread.start()
             self.addCleanup(thread.join)
         self.addCleanup(stop.set)
+        # The doctor watches the groups that exist when it begins.
+        wait("the group", lambda: "flaps" in self.sh("klamm group list"))
         found = self.findings("--sample 8s")
         self.assertIn("group-flapping", found)
         top = json.loads(self.sh("klamm top --json"))
