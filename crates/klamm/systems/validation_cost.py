@@ -2,7 +2,8 @@
 
 usage: KLAMM=BINARY validation_cost.py [RECORDS [ROUNDS]]
 
-The topics take turns, and each figure is the median of its rounds. It fails if ids cost more than 10 %.
+The topics take turns in a new order each round, since the kernel's cost depends on what was written before. Each figure is
+the median of its rounds. A second topic without validation shows the noise. It fails if ids cost more than 10 %.
 """
 
 import json
@@ -19,7 +20,7 @@ from stage import Stage, address, klamm
 
 FIELDS = [{"name": "id", "type": "long"}, {"name": "name", "type": "string"}, {"name": "note", "type": "string"}]
 IDS = "--config=confluent.value.schema.validation=true"
-TOPICS = {"none": [], "ids": [IDS], "content": [IDS, "--config=klamm.schema.validation.content=true"]}
+TOPICS = {"none": [], "control": [], "ids": [IDS], "content": [IDS, "--config=klamm.schema.validation.content=true"]}
 AIM = 0.10
 
 
@@ -58,10 +59,14 @@ def measure(stage: Stage, count: int, rounds: int) -> float:
         # Full batches of Java's default size, so that their number does not depend on the machine's load.
         batches = {"batch.size": 16384, "linger.ms": 50, "queue.buffering.max.messages": 0, "compression.type": codec}
         producer = Producer({"bootstrap.servers": broker, "enable.idempotence": True, **batches})
-        runs = [[cost(node.pid, producer, topic, values, count) for topic in TOPICS] for _ in range(rounds)]
-        none, ids, content = (statistics.median(column) for column in zip(*runs))
+        runs: dict[str, list[float]] = {topic: [] for topic in TOPICS}
+        for _ in range(rounds):
+            for topic in words.sample(list(TOPICS), len(TOPICS)):
+                runs[topic].append(cost(node.pid, producer, topic, values, count))
+        none, control, ids, content = map(statistics.median, runs.values())
         print(
-            f"{len(values[-1])} bytes, codec {codec}: {none:.0f} ns a record; ids {ids:.0f} ns ({ids / none - 1:+.1%}); content {content:.0f} ns"
+            f"{len(values[-1])} bytes, codec {codec}: {none:.0f} ns a record; control {control / none - 1:+.1%}; "
+            f"ids {ids / none - 1:+.1%}; content {content / none:.1f} times"
         )
         worst = max(worst, ids / none - 1)
     for topic in TOPICS:
@@ -71,7 +76,7 @@ def measure(stage: Stage, count: int, rounds: int) -> float:
 
 
 def main() -> int:
-    count, rounds = [*map(int, sys.argv[1:]), *[300_000, 7][len(sys.argv) - 1 :]]
+    count, rounds = [*map(int, sys.argv[1:]), *[100_000, 61][len(sys.argv) - 1 :]]
     stage = Stage()
     try:
         return int(measure(stage, count, rounds) > AIM)
