@@ -56,7 +56,7 @@ fn run(stage: &Stage<'_>, cluster: &Cluster, topic: &Topic, per_second: u32) -> 
     let servers: Vec<String> = cluster.addresses().iter().map(ToString::to_string).collect();
     let mut load = Load::start(&servers.join(","), &topic.name, per_second)?;
     let (pids, window) = (cluster.pids(), stage.scale.counted);
-    // The groups form in this time.
+    // The clients connect to the leaders in this time.
     thread::sleep(window);
     let level_windows = if stage.is_first && stage.target == Target::Kafka { FIRST_LEVEL_WINDOWS } else { 0 };
     warm_up(level_windows, || cores(&pids, 2 * window))?;

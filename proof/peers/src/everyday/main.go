@@ -1,4 +1,5 @@
-// Sends keyed records from many producers at a fixed rate, and reads them in two groups.
+// Sends keyed records from many producers at a fixed rate, and reads them in two groups. It begins once each member
+// has partitions.
 //
 // For each line on its input it prints the median and the 99th percentile of the milliseconds that records took
 // since the line before. When its input ends, it fails unless every group has read every record.
@@ -28,7 +29,7 @@ const (
 	members    = 3
 	valueBytes = 1000
 	linger     = 5 * time.Millisecond
-	drainMax   = time.Minute
+	patience   = time.Minute
 )
 
 var (
@@ -68,8 +69,13 @@ func open(options ...kgo.Opt) *kgo.Client {
 	return client
 }
 
-func consume(topic string, name string, group *reader) {
-	client := open(kgo.ConsumerGroup(name), kgo.ConsumeTopics(topic), kgo.FetchMaxWait(500*time.Millisecond))
+func consume(topic string, name string, group *reader, joined func()) {
+	assigned := kgo.OnPartitionsAssigned(func(_ context.Context, _ *kgo.Client, partitions map[string][]int32) {
+		if len(partitions[topic]) > 0 {
+			joined()
+		}
+	})
+	client := open(kgo.ConsumerGroup(name), kgo.ConsumeTopics(topic), kgo.FetchMaxWait(500*time.Millisecond), assigned)
 	for {
 		client.PollFetches(context.Background()).EachRecord(group.take)
 	}
@@ -114,12 +120,17 @@ func main() {
 		log.Fatal(err)
 	}
 	var readers []*reader
+	var joining sync.WaitGroup
 	for number := range groups {
 		readers = append(readers, &reader{seen: map[uint64]bool{}})
 		for range members {
-			go consume(topic, fmt.Sprint(topic, "-", number), readers[number])
+			joining.Add(1)
+			go consume(topic, fmt.Sprint(topic, "-", number), readers[number], sync.OnceFunc(joining.Done))
 		}
 	}
+	alarm := time.AfterFunc(patience, func() { log.Fatal("the groups do not form") })
+	joining.Wait()
+	alarm.Stop()
 	var producing sync.WaitGroup
 	for range producers {
 		producing.Go(func() { produce(topic, producers*time.Second/time.Duration(perSecond)) })
@@ -129,7 +140,7 @@ func main() {
 	}
 	isStopped.Store(true)
 	producing.Wait()
-	deadline := time.Now().Add(drainMax)
+	deadline := time.Now().Add(patience)
 	for _, group := range readers {
 		for group.missing() > 0 {
 			if time.Now().After(deadline) {

@@ -15,7 +15,7 @@ pub struct Load {
 }
 
 impl Load {
-    /// Starts the clients on a topic that exists.
+    /// Starts the clients on a topic that exists, and waits until the groups have formed.
     pub fn start(bootstrap: &str, topic: &str, per_second: u32) -> io::Result<Self> {
         let program = go_program(&crate::folder(), "everyday", include_str!("main.go"));
         let mut command = program.map_err(io::Error::other)?;
@@ -23,7 +23,8 @@ impl Load {
         let mut process = Process::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()))?;
         let questions = process.stdin.take().expect("it is piped");
         let answers = BufReader::new(process.stdout.take().expect("it is piped"));
-        Ok(Self { process, questions, answers })
+        let mut load = Self { process, questions, answers };
+        load.latencies().map(|_| load)
     }
 
     /// Returns the median and the 99th percentile, in milliseconds, from the time when a record was due until
