@@ -3,6 +3,7 @@
 
 import argparse
 import hashlib
+import platform
 import shutil
 import subprocess
 import sys
@@ -47,13 +48,21 @@ def check_programs(kinds: list[str]) -> None:
                 raise Failure(f"the artifact {kind} needs the program {program}; install it, or name other artifacts")
 
 
+def check_emulator(architectures: list[str]) -> None:
+    """Fails before the long build if none of its binaries could print the completions."""
+    if platform.machine() not in architectures and not any(shutil.which(f"qemu-{it}") for it in architectures):
+        raise Failure("no binary would run on this machine to print its completions; install qemu-user")
+
+
 def binaries(given: argparse.Namespace, work: Path) -> list[Binary]:
     if given.binary:
         paths = given.binary
     elif given.native:
         paths = [compiler.native()]
     else:
-        paths = compiler.static(given.arch or compiler.ARCHITECTURES, given.rust_src)
+        architectures = list(dict.fromkeys(given.arch or compiler.ARCHITECTURES))
+        check_emulator(architectures)
+        paths = compiler.static(architectures, given.rust_src)
     found = [Binary.stripped(path, work / f"binary-{number}") for number, path in enumerate(paths)]
     if len({binary.platform for binary in found}) < len(found):
         raise Failure("two binaries are for the same system and processor")
