@@ -3,9 +3,12 @@
 import os
 import tarfile
 
+import manual
 import pytest
 from containers import Engine
+from machines import Machine
 from programs import artifact
+from terminal import Terminal
 
 if not os.environ.get("KLAMM_ISOLATED"):
     pytest.exit("these tests change mounts and networks; start them with deploy/tests/run.sh", 2)
@@ -15,7 +18,7 @@ if not os.environ.get("KLAMM_ISOLATED"):
 def klamm(tmp_path_factory):
     """The binary of the archive."""
     folder = tmp_path_factory.mktemp("archive")
-    with tarfile.open(artifact("klamm-*-linux-{machine}.tar.gz")) as archive:
+    with tarfile.open(artifact("archive")) as archive:
         archive.extractall(folder)
     return next(folder.glob("*/bin/klamm"))
 
@@ -30,6 +33,36 @@ def engine(tmp_path_factory):
 @pytest.fixture(scope="session")
 def image(engine):
     """The name of the loaded image."""
-    archive = artifact("klamm-*-image-{machine}.tar")
+    archive = artifact("image")
     engine.podman("load", "--input", archive)
     return f"localhost/klamm:{archive.name.split('-')[1]}"
+
+
+@pytest.fixture
+def blocks(request):
+    """The blocks of commands that manual.py gives to the test."""
+    found = manual.blocks_of(f"deploy/tests/{request.path.name}::{request.node.originalname}")
+    assert found, "manual.py gives this test no block"
+    return found
+
+
+@pytest.fixture
+def terminal(klamm, tmp_path):
+    terminal = Terminal(tmp_path / "terminal", klamm)
+    yield terminal
+    terminal.close()
+
+
+@pytest.fixture
+def machines(engine, tmp_path):
+    """Returns a function that starts so many machines."""
+    started = []
+
+    def start(count):
+        for number in range(1, count + 1):
+            started.append(Machine(engine, tmp_path / f"machine-{number}.log", f"machine-{number}"))
+        return started
+
+    yield start
+    for machine in started:
+        machine.close()

@@ -25,8 +25,8 @@ def deny_all_names(server):
 class Engine:
     def __init__(self, folder):
         self.folder, self.numbers, self.names, self.lock = folder, itertools.count(2), {}, threading.Lock()
-        self.command = ["podman", "--root", folder / "store", "--runroot", "/run/podman-test", "--runtime", "runc"]
-        self.command += ["--cgroup-manager", "cgroupfs", "--events-backend", "none"]
+        self.manner = ["--runtime", "runc", "--cgroup-manager", "cgroupfs", "--events-backend", "none"]
+        self.command = ["podman", "--root", folder / "store", "--runroot", "/run/podman-test", *self.manner]
         self.hosts = folder / "hosts"
         self.hosts.touch()
         self.hosts.chmod(0o644)

@@ -17,6 +17,7 @@ import traceback
 from pathlib import Path
 
 from containers import GATEWAY
+from programs import attempt, until
 
 
 class Kubelet:
@@ -81,7 +82,8 @@ class Kubelet:
             pod.is_deleted.set()
         for pod in self.running():
             pod.thread.join()
-        self.engine.podman("rm", "--all", "--force", "--time", "0")
+        # Podman fails on a container that ends by itself at this moment.
+        until("the containers' end", lambda: self.engine.podman("rm", "--all", "--force", "--time", "0") == "", 60)
         self.engine.publish(self.namespace, {})
 
 
@@ -162,6 +164,9 @@ class Pod:
         if container is self.container:
             flags.append(f"--name={self.name}")
         command = [container["image"], *container["command"], *container.get("args", [])]
+        if attempt(*self.engine.command, "image", "exists", container["image"]).returncode:
+            # The tests' registry speaks plain HTTP.
+            self.engine.podman("pull", "--tls-verify=false", container["image"])
         process = self.engine.start(self.log, self.address, *flags, *command)
         startup, liveness, readiness = (
             Probe(self, container.get(f"{it}Probe")) for it in ["startup", "liveness", "readiness"]

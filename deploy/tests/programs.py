@@ -9,12 +9,24 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 ARTIFACTS = Path(os.environ.get("KLAMM_ARTIFACTS", ""))
 TOOLS = Path(os.environ.get("KLAMM_TOOLS", ""))
+DEBIAN = {"x86_64": "amd64", "aarch64": "arm64"}
+NAMES = {
+    "archive": "klamm-*-linux-{machine}.tar.gz",
+    "chart": "klamm-*-chart.tgz",
+    "deb": "klamm_*_{debian}.deb",
+    "dependencies": "klamm-*-dependencies.tsv",
+    "image": "klamm-*-image-{machine}.tar",
+    "npm": "klamm-*-npm-linux-{machine}.tgz",
+    "rpm": "klamm-*.{machine}.rpm",
+    "wheel": "klamm-*linux*_{machine}.whl",
+}
 
 
-def artifact(pattern):
-    machine = platform.machine()
-    debian = {"x86_64": "amd64", "aarch64": "arm64"}[machine]
-    found = list(ARTIFACTS.glob(pattern.format(machine=machine, debian=debian)))
+def artifact(kind, machine=None):
+    """Returns the file of this kind, by default for this machine's processor."""
+    machine = machine or platform.machine()
+    pattern = NAMES[kind].format(machine=machine, debian=DEBIAN[machine])
+    found = list(ARTIFACTS.glob(pattern))
     assert len(found) == 1, f"{ARTIFACTS} has {len(found)} files named {pattern}"
     return found[0]
 

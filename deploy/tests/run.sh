@@ -9,16 +9,16 @@ shift
 # shellcheck source=.ci/steps.sh
 source "$(dirname "$0")/../../.ci/steps.sh"
 
-debian podman runc iproute2 mmdebstrap rpm systemd qemu-user
+debian podman runc iproute2 mmdebstrap rpm systemd qemu-user binutils docker-registry
 python_with deploy deploy/tests/requirements.txt
 [[ -x $tools/kubernetes/bin/helm ]] ||
   micromamba create -q -y -p "$tools/kubernetes" -c conda-forge 'kubernetes-server>=1.34' kubernetes-client \
     kubernetes-helm etcd actionlint
 [[ -d $tools/node/node_modules ]] ||
   npm install --silent --prefix "$tools/node" kafkajs@2 typescript@5 @types/node@20
-[[ -d $tools/debian ]] || {
-  rm -rf "$tools/debian.new"
-  mmdebstrap --quiet --variant=essential --include=systemd,passwd,rpm bookworm "$tools/debian.new" \
+[[ -x $tools/debian/usr/bin/sudo ]] || {
+  rm -rf "$tools/debian" "$tools/debian.new"
+  mmdebstrap --quiet --variant=essential --include=systemd,passwd,rpm,apt,sudo bookworm "$tools/debian.new" \
     /etc/apt/sources.list.d/debian.sources
   mv "$tools/debian.new" "$tools/debian"
 }

@@ -4,6 +4,9 @@ import base64
 import json
 import os
 import re
+import shlex
+import shutil
+import subprocess
 import urllib.error
 import urllib.parse
 import urllib.request
@@ -46,7 +49,7 @@ class Cluster:
 
     def helm(self, outcome, values):
         (self.folder / "values.json").write_text(json.dumps(self.values | values))
-        chart = artifact("klamm-*-chart.tgz")
+        chart = artifact("chart")
         return self.run_helm(outcome, "upgrade", "--install", "klamm", chart, "--values", self.folder / "values.json")
 
     def run_helm(self, outcome, *arguments):
@@ -116,26 +119,30 @@ def http(url, user=None, body=None):
         return 0, ""
 
 
-def secure(cluster):
-    """Makes the secrets, and returns the settings of a client that logs in as the administrator."""
-    folder = cluster.folder / "certificates"
-    folder.mkdir()
+def certify(cluster, folder):
+    """Writes tls.crt, tls.key and ca.crt, and returns a client's settings but for the administrator's password."""
     hosts = f"DNS:*.klamm-nodes.{cluster.domain},DNS:klamm.{cluster.domain},IP:{GATEWAY}"
     request = ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-noenc"]
     run(*request, "-subj", "/CN=authority", "-keyout", "ca.key", "-out", "ca.crt", cwd=folder)
     issued = ["-CA", "ca.crt", "-CAkey", "ca.key", "-addext", f"subjectAltName={hosts}"]
     run(*request, *issued, "-subj", "/CN=node", "-keyout", "tls.key", "-out", "tls.crt", cwd=folder)
-    cluster.secret("tls", {name: (folder / name).read_text() for name in ["tls.crt", "tls.key", "ca.crt"]})
-    cluster.secret("users", PASSWORDS)
-    cluster.values |= {"tls": {"secretName": "tls"}, "auth": {"secretName": "users"}}
     return {
         "bootstrap.servers": f"klamm.{cluster.domain}:9092",
         "security.protocol": "SASL_SSL",
         "ssl.ca.location": str(folder / "ca.crt"),
         "sasl.mechanism": "SCRAM-SHA-512",
         "sasl.username": "admin",
-        "sasl.password": PASSWORDS["admin"],
     }
+
+
+def secure(cluster):
+    """Makes the secrets, and returns the settings of a client that logs in as the administrator."""
+    folder = cluster.folder
+    client = certify(cluster, folder)
+    cluster.secret("tls", {name: (folder / name).read_text() for name in ["tls.crt", "tls.key", "ca.crt"]})
+    cluster.secret("users", PASSWORDS)
+    cluster.values |= {"tls": {"secretName": "tls"}, "auth": {"secretName": "users"}}
+    return client | {"sasl.password": PASSWORDS["admin"]}
 
 
 def check_applications(cluster, client):
@@ -223,6 +230,52 @@ def test_one_node_grows_to_three_and_outlives_its_release(cluster):
     round_trip(client)
 
 
+@pytest.fixture
+def operator(terminal, cluster, engine):
+    """A terminal whose kubectl and helm work in the cluster's namespace. Podman does `kubectl exec`."""
+    terminal.clone(engine)
+    terminal.variables["KUBECONFIG"] = str(shutil.copy(cluster.plane.config, terminal.folder))
+    terminal.run(f"kubectl config set-context --current --namespace {cluster.namespace}")
+    podman, kubectl = shlex.join(map(str, engine.command)), shutil.which("kubectl")
+    in_pod = f'[[ $1 == exec && $3 == -- ]] && exec {podman} exec "$2" "${{@:4}}"'
+    terminal.program("bin/kubectl", f'{in_pod}\nexec {shlex.quote(kubectl)} "$@"')
+    return terminal
+
+
+@pytest.fixture(scope="module")
+def registry(engine, tmp_path_factory):
+    """Docker's registry as the manual's registry.example.com. Returns a file that lets Podman push without TLS."""
+    folder, name = tmp_path_factory.mktemp("registry"), "registry.example.com"
+    engine.publish(name, {name: GATEWAY})
+    storage = {"filesystem": {"rootdirectory": str(folder / "images")}}
+    (folder / "config").write_text(json.dumps({"version": 0.1, "storage": storage, "http": {"addr": f"{GATEWAY}:80"}}))
+    (folder / "registries.conf").write_text(f'[[registry]]\nlocation = "{name}"\ninsecure = true\n')
+    with subprocess.Popen(["docker-registry", "serve", folder / "config"]) as server:
+        try:
+            until("the registry", lambda: http(f"http://{name}/v2/")[0] == 200)
+            yield folder / "registries.conf"
+        finally:
+            server.terminate()
+
+
+def test_the_manuals_cluster_is_pulled_from_a_registry(operator, blocks, cluster, registry):
+    operator.variables["CONTAINERS_REGISTRIES_CONF"] = str(registry)
+    assert "healthy" in operator.run("".join(blocks)).splitlines()[-1]
+    assert {pod.container["image"].split("/")[0] for pod in cluster.nodes().values()} == {"registry.example.com"}
+    round_trip({"bootstrap.servers": f"klamm.{cluster.domain}:9092"})
+
+
+def test_the_manuals_secure_cluster_is_installed_and_deleted(operator, blocks, cluster, engine, image):
+    install, delete = blocks
+    client = certify(cluster, operator.folder)
+    engine.podman("tag", image, image.replace("localhost", "registry.example.com"))
+    operator.run(f"deploy/release.py chart\n{install}")
+    password = base64.b64decode(cluster.plane.get(f"{cluster.api}/secrets/klamm-users")["data"]["admin"]).decode()
+    round_trip(client | {"sasl.password": password})
+    operator.run(delete)
+    assert operator.run("kubectl get statefulsets,pvc,configmaps --output name") == ""
+
+
 @pytest.mark.parametrize(
     ("values", "reason"),
     [
@@ -236,14 +289,14 @@ def test_one_node_grows_to_three_and_outlives_its_release(cluster):
     ],
 )
 def test_contradicting_values_are_refused(values, reason):
-    assert reason in refusal("helm", "template", artifact("klamm-*-chart.tgz"), "--set", values)
+    assert reason in refusal("helm", "template", artifact("chart"), "--set", values)
 
 
 def test_load_balancers_get_their_names_and_pass_the_api_server(plane, tmp_path):
     external = {"enabled": True, "type": "LoadBalancer", "host": "kafka-{id}.example.com", "allowAnonymous": True}
     external |= {"annotations": {"dns.example.com/name": "kafka-{id}.example.com"}, "sourceRanges": ["10.0.0.0/8"]}
     (tmp_path / "values.json").write_text(json.dumps({"external": external, "replicas": 5, "controllers": 5}))
-    objects = run("helm", "template", artifact("klamm-*-chart.tgz"), "--values", tmp_path / "values.json")
+    objects = run("helm", "template", artifact("chart"), "--values", tmp_path / "values.json")
     assert '"kafka-4.example.com"' in objects and "EXTERNAL://kafka-@KLAMM_POD_ID@.example.com:9094" in objects
     place = ["--kubeconfig", plane.config, "--cache-dir", tmp_path]
     run("kubectl", *place, "apply", "--dry-run=server", "--validate=strict", "--filename", "-", input=objects)

@@ -29,7 +29,7 @@ def python(tmp_path_factory):
     folder = tmp_path_factory.mktemp("python project")
     run(sys.executable, "-m", "venv", "--without-pip", folder)
     (next(folder.glob("lib/*/site-packages")) / "tools.pth").write_text(sysconfig.get_path("purelib"))
-    run(folder / "bin/python", "-m", "pip", "install", "--no-index", artifact("klamm-*linux*_{machine}.whl"))
+    run(folder / "bin/python", "-m", "pip", "install", "--no-index", artifact("wheel"))
     return folder / "bin/python"
 
 
@@ -38,7 +38,7 @@ def project(tmp_path_factory):
     """A project of Node.js with the package."""
     folder = tmp_path_factory.mktemp("node") / "a project"
     shutil.copytree(TOOLS / "node", folder, symlinks=True)
-    package = artifact("klamm-*-npm-linux-{machine}.tgz")
+    package = artifact("npm")
     run("npm", "install", "--offline", "--no-audit", "--cache", folder / "cache", package, cwd=folder)
     return folder
 

@@ -5,9 +5,11 @@ import os
 import subprocess
 from pathlib import Path
 
+import manual
 import pytest
+import yaml
 from load import Load, read, round_trip
-from programs import artifact, refusal, run, until
+from programs import refusal, run, until
 
 CLUSTER_ID = "5L6g3nShT-eMCtK--X86sw"
 ONE_NODE = {
@@ -134,8 +136,17 @@ def service(engine, tmp_path):
     print(log.read_text())
 
 
-def test_the_packed_image_has_at_most_35_megabytes():
-    assert artifact("klamm-*-image-{machine}.tar").stat().st_size <= 35_000_000
+def test_the_manuals_image_runs_its_compose_file(terminal, blocks, engine, service, image):
+    terminal.clone(engine)
+    terminal.run("".join(blocks))
+    kafka = yaml.safe_load(manual.blocks("containers.md", "yaml")[0])["services"]["kafka"]
+    loaded = terminal.run(f"docker image inspect --format '{{{{.Id}}}}' {kafka['image']}")
+    assert loaded == engine.podman("image", "inspect", "--format={{.Id}}", image)
+    node = service("kafka", kafka["environment"], *kafka["volumes"], kafka["image"])
+    node.start()
+    node.wait_until_healthy()
+    round_trip({"bootstrap.servers": "kafka:19092"})
+    assert node.shell("echo hello | klamm produce greetings; klamm consume greetings --until-end") == "hello\n"
 
 
 def test_the_image_has_its_users_certificates_and_time_zones(engine, image):

@@ -3,36 +3,22 @@
 import re
 
 import pytest
-from programs import ARTIFACTS, ROOT, TOOLS, artifact, refusal, run, until
+from machines import configure
+from programs import ROOT, artifact, refusal, run, until
 
-# The file, and the commands that install it, install it again over itself, and remove it. Debian's rpm knows no
+# The commands that install a package, install it again over itself, and remove it. Debian's rpm knows no
 # installed package, so it cannot check dependencies.
 PACKAGES = {
-    "deb": ("klamm_*_{debian}.deb", "dpkg --install", "dpkg --install", "dpkg --purge klamm"),
-    "rpm": ("klamm-*.{machine}.rpm", "rpm --nodeps -i", "rpm --nodeps --replacepkgs -U", "rpm -e klamm"),
+    "deb": ("dpkg --install", "dpkg --install", "dpkg --purge klamm"),
+    "rpm": ("rpm --nodeps -i", "rpm --nodeps --replacepkgs -U", "rpm -e klamm"),
 }
 
 
-@pytest.fixture
-def machine(engine, tmp_path):
-    """Returns a function that runs a line as root of a new machine."""
-    # systemd mounts a unit's view of the files, which takes SYS_ADMIN.
-    flags = ["--name=machine", "--systemd=always", "--cap-add=SYS_ADMIN", f"--volume={ARTIFACTS}:/artifacts:ro"]
-    engine.start(tmp_path / "log", engine.host(), *flags, "--rootfs", f"{TOOLS}/debian:O", "/lib/systemd/systemd")
-
-    def shell(line, outcome=run):
-        return outcome(*engine.command, "exec", "machine", "sh", "-ec", line)
-
-    until("systemd", lambda: shell("systemctl is-active multi-user.target"), 60)
-    yield shell
-    print((tmp_path / "log").read_text(), shell("journalctl --unit klamm"))
-    engine.podman("rm", "--force", "--time", "0", "machine")
-
-
 @pytest.mark.parametrize("kind", PACKAGES)
-def test_a_package_serves_records_and_keeps_them_when_it_goes(machine, kind):
-    pattern, install, upgrade, remove = PACKAGES[kind]
-    file = f"/artifacts/{artifact(pattern).name}"
+def test_a_package_serves_records_and_keeps_them_when_it_goes(machines, kind):
+    (machine,) = machines(1)
+    install, upgrade, remove = PACKAGES[kind]
+    file = f"dist/{artifact(kind).name}"
     machine(f"{install} {file}")
     assert machine("systemctl is-active klamm", refusal) == "inactive\n"
     assert machine("stat -c '%U:%G %a' /etc/klamm/server.properties") == "root:klamm 640\n"
@@ -55,6 +41,29 @@ def test_a_package_serves_records_and_keeps_them_when_it_goes(machine, kind):
     machine(remove)
     machine("bash -c '</dev/tcp/127.0.0.1/9092'", refusal)
     machine("test ! -e /usr/bin/klamm; test -e /var/lib/klamm/data/.kafka_cleanshutdown")
+
+
+def test_the_manuals_archive_is_unpacked(machines, blocks):
+    (machine,) = machines(1)
+    machine("".join(blocks))
+    assert machine("klamm --version").startswith("klamm ")
+    machine("source /usr/local/share/bash-completion/completions/klamm; complete -p klamm")
+
+
+def test_the_manuals_service_greets(machines, blocks):
+    (machine,) = machines(1)
+    assert machine("".join(blocks)).splitlines()[-1] == "hello"
+    assert machine("systemctl is-enabled klamm") == "enabled\n"
+
+
+def test_the_manuals_node_of_a_cluster_is_formatted(machines, blocks):
+    nodes = machines(3)
+    for node in nodes:
+        node(f"dpkg --install dist/{artifact('deb').name}")
+    ids = configure(nodes)
+    for node in nodes:
+        node(ids + "".join(blocks))
+    until("a healthy cluster", lambda: nodes[0](f"klamm cluster health --brokers 3 -b {nodes[0].address}:9092"))
 
 
 def test_the_units_exposure_is_below_three():

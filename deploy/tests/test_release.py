@@ -1,11 +1,7 @@
 """The files that describe a release, and the workflow that makes one."""
 
-import platform
 import re
-import subprocess
 
-import pytest
-from load import round_trip
 from programs import ARTIFACTS, ROOT, artifact, refusal, run
 
 
@@ -15,24 +11,10 @@ def test_the_checksums_cover_every_artifact():
 
 
 def test_the_list_has_the_linked_crates_with_their_licences():
-    rows = [line.split("\t") for line in artifact("klamm-*-dependencies.tsv").read_text().splitlines()]
+    rows = [line.split("\t") for line in artifact("dependencies").read_text().splitlines()]
     licences = {name: licence for name, _, licence, _ in rows}
     assert licences["tokio"] == "MIT" and "parquet" in licences and all(licences.values())
     assert "proptest" not in licences and "klamm-broker" not in licences
-
-
-@pytest.mark.parametrize("archive", sorted(ARTIFACTS.glob("klamm-*-linux-*.tar.gz")), ids=lambda it: it.name)
-def test_each_binary_serves_a_client(archive, tmp_path):
-    run("tar", "-xzf", archive, "--strip-components=1", "-C", tmp_path)
-    processor = archive.name.removesuffix(".tar.gz").split("-")[-1]
-    emulator = [] if processor == platform.machine() else [f"qemu-{processor}"]
-    settings = ["--config", ROOT / "deploy/testing/broker.properties", "--listen", "127.0.0.1:23850"]
-    with subprocess.Popen([*emulator, tmp_path / "bin/klamm", "start", *settings, "--data", tmp_path / "data"]) as node:
-        try:
-            round_trip({"bootstrap.servers": "127.0.0.1:23850"})
-        finally:
-            node.terminate()
-    assert node.returncode == 0
 
 
 def test_a_file_that_is_no_binary_is_refused(tmp_path):

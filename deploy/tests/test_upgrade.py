@@ -1,12 +1,15 @@
 """Three nodes of an earlier release, upgraded one by one under load and rolled back, as docs/upgrades.md says."""
 
 import os
+import shutil
 import subprocess
 
+import manual
 import pytest
 from confluent_kafka import Consumer, TopicPartition
 from load import PARTITIONS, Load, round_trip
-from programs import run, until
+from machines import configure, placed
+from programs import artifact, run, until
 
 PORTS = {1: 23810, 2: 23820, 3: 23830}
 BROKERS = ",".join(f"127.0.0.1:{port}" for port in PORTS.values())
@@ -87,6 +90,39 @@ def test_three_nodes_are_upgraded_and_rolled_back(nodes, klamm, earlier):
             assert topics <= set(nodes.ask("topic", "list").split())
     group.close()
     round_trip(CLIENT)
+
+
+def earlier_package(earlier, folder):
+    """Returns a .deb of the earlier binary, since bc2d58f had none. The unit does not wait for it to report."""
+    root = folder / "root"
+    run("dpkg-deb", "--raw-extract", artifact("deb"), root)
+    shutil.copyfile(earlier, root / "usr/bin/klamm")
+    run("strip", root / "usr/bin/klamm")
+    run("sed", "-i", "s/^Type=notify/Type=exec/", root / "lib/systemd/system/klamm.service")
+    run("dpkg-deb", "-Znone", "--build", root, folder / artifact("deb").name)
+    return folder / artifact("deb").name
+
+
+def test_the_manuals_packages_are_upgraded_and_rolled_back(machines, blocks, engine, klamm, earlier, tmp_path):
+    nodes, package = machines(3), earlier_package(earlier, tmp_path)
+    check, upgrade, roll_back = (placed(block, nodes) for block in blocks)
+    for node in nodes:
+        node("mkdir old")
+        engine.podman("cp", package, f"{node.name}:/srv/old")
+        node("dpkg --install old/*.deb")
+    ids = configure(nodes)
+    for node in nodes:
+        node(ids + manual.blocks("install.md")[-1])
+    brokers = ",".join(f"{node.address}:9092" for node in nodes)
+    until("a healthy cluster", lambda: run(klamm, "cluster", "health", "--brokers", 3, "-b", brokers))
+    run(klamm, "topic", "create", "load", "--partitions", PARTITIONS, "-b", brokers)
+    running = "sudo -u klamm /proc/$(systemctl show klamm --value --property MainPID)/exe --version"
+    with Load({"bootstrap.servers": brokers}, "load") as load:
+        for block, binary in [(upgrade, klamm), (roll_back, earlier)]:
+            for node in nodes:
+                node(check + block)
+                assert node(running) == run(binary, "--version")
+                load.goes_on()
 
 
 def test_the_load_notices_writes_that_only_pause(nodes, earlier):

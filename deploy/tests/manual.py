@@ -1,0 +1,98 @@
+"""Names the test that runs each block of commands on the pages of "Start" and "Run in production".
+
+As a program it fails if a block has no test. The tests of this folder get their blocks from the fixture `blocks`.
+"""
+
+import re
+import sys
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+SECTIONS = ["Start", "Run in production"]
+
+ACCESS = "crates/klamm/tests/broker/access.rs::"
+CLUSTER = "crates/klamm/tests/broker/manual.rs::"
+OPERATING = "crates/operations/systems/"
+CHART, PACKAGES, PAGES = (f"deploy/tests/test_{name}.py::" for name in ["chart", "packages", "pages"])
+RIGHTS = ACCESS + "the_examples_for_acls_and_quotas_take_effect"
+TIERS = PAGES + "test_a_tiered_topic_is_verified"
+
+# One entry for each block, in the page's order. `None` marks a block that only compiles Klamm, and that no test runs.
+TESTS = {
+    "acls.md": [RIGHTS] * 2,
+    "backup.md": [PAGES + "test_a_backup_is_restored"] * 2,
+    "balancing.md": [PAGES + "test_a_cluster_is_evened_out"],
+    "console.md": [PAGES + "test_each_console_shows_its_cluster"],
+    "containers.md": ["deploy/tests/test_image.py::test_the_manuals_image_runs_its_compose_file", None],
+    "definitions.md": [OPERATING + "test_commands.py::test_a_file_rebuilds_a_cluster"],
+    "filters.md": [PAGES + "test_filters_select_records"],
+    "from-kafka.md": [OPERATING + "test_migrate.py::test_from_kraft_with_all_definitions"] * 6,
+    "install.md": [
+        None,
+        PACKAGES + "test_the_manuals_archive_is_unpacked",
+        None,
+        PACKAGES + "test_the_manuals_service_greets",
+        PACKAGES + "test_the_manuals_node_of_a_cluster_is_formatted",
+    ],
+    "kubernetes.md": [
+        CHART + "test_the_manuals_cluster_is_pulled_from_a_registry",
+        *[CHART + "test_the_manuals_secure_cluster_is_installed_and_deleted"] * 2,
+    ],
+    "masks.md": [PAGES + "test_a_console_masks_fields"],
+    "metrics.md": [CLUSTER + "a_tiered_topic_is_made_and_clients_are_asked_for_metrics"],
+    "on-call.md": [OPERATING + "test_commands.py::test_each_fault_is_found_and_its_command_mends_it"],
+    "opentelemetry.md": [PAGES + "test_a_node_exports_metrics_and_traces"],
+    "operations.md": [CLUSTER + "a_cluster_is_started_restarted_grown_mended_and_shrunk"] * 10,
+    "quotas.md": [RIGHTS],
+    "sasl.md": [PAGES + "test_a_jaas_file_has_the_users", None],
+    "securing-a-running-cluster.md": [RIGHTS] * 2,
+    "security.md": [ACCESS + "a_secure_cluster_in_five_minutes"] * 8,
+    "sick-nodes.md": [PAGES + "test_events_tell_of_a_rebalance"],
+    "tiered-storage.md": [TIERS] * 2,
+    "tls.md": [
+        PAGES + "test_a_certificate_is_served_and_replaced",
+        PAGES + "test_certificates_are_judged",
+        PAGES + "test_a_certificate_is_served_and_replaced",
+    ],
+    "upgrades.md": ["deploy/tests/test_upgrade.py::test_the_manuals_packages_are_upgraded_and_rolled_back"] * 3,
+}
+
+
+def blocks(page, languages="sh|bash|shell|console"):
+    text = (ROOT / "docs" / page).read_text()
+    return re.findall(rf"^ *```(?:{languages})\n(.*?)^ *```$", text, re.DOTALL | re.MULTILINE)
+
+
+def blocks_of(test):
+    given = (pair for page, tests in TESTS.items() for pair in zip(tests, blocks(page), strict=True))
+    return [block for name, block in given if name == test]
+
+
+def pages():
+    sections = dict(re.findall(r"^## ([^\n]*)\n([^#]*)", (ROOT / "docs/README.md").read_text(), re.MULTILINE))
+    return {page for name in SECTIONS for page in re.findall(r"\]\(([\w/-]+\.md)\)", sections[name])}
+
+
+def faults():
+    for page in sorted(pages() | TESTS.keys()):
+        found, tests = blocks(page), TESTS.get(page, [])
+        if len(found) != len(tests):
+            yield f"docs/{page} has {len(found)} blocks of commands, and tests are named for {len(tests)}"
+            continue
+        for block, test in zip(found, tests, strict=True):
+            if test is None and not re.search(r"\bcargo (build|install)|deploy/release\.py", block):
+                yield f"no test runs this block of docs/{page}, and it compiles nothing:\n{block}"
+            elif test and not reads(test, page):
+                yield f"there is no test {test} that reads docs/{page}"
+
+
+def reads(test, page):
+    file, name = test.split("::")
+    source = (ROOT / file).read_text()
+    if file.startswith("deploy/"):
+        return re.search(rf"\bdef {name}\([^)]*\bblocks\b", source)
+    return re.search(rf"\b(def|fn) {name}\(", source) and f'"{page}"' in source
+
+
+if __name__ == "__main__" and (said := list(dict.fromkeys(faults()))):
+    sys.exit("\n".join([*said, "Run each block in a test, and name that test in deploy/tests/manual.py."]))
