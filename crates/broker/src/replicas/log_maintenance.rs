@@ -122,9 +122,10 @@ fn checkpoint_interval_ms(replicas: &Replicas) -> i64 {
 fn delete_old_segments(MaintenanceContext { replicas, .. }: &MaintenanceContext) {
     let now_ms = replicas.node().environment().clock.now_ms();
     for partition in replicas.hosted().partitions() {
-        // A full disk takes no checkpoint, and needs the deletion most.
+        // Without the checkpoint, a tiered log keeps the segments below its start. The tier knows which of them
+        // can go without leaving a gap, and evicts them.
         let start = replicas.log_dirs().checkpoint_start(&partition.log());
-        let start = start.inspect_err(|error| replicas.note_storage_error(error)).unwrap_or(i64::MAX);
+        let start = start.inspect_err(|error| replicas.note_storage_error(error)).unwrap_or(0);
         match partition.log().delete_old_segments_up_to(start, now_ms) {
             Ok(deleted) if deleted.count > 0 => tracing::info!(
                 "{}-{}: {} old segments of {} bytes deleted, the log begins at {} now",

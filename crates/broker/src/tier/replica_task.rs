@@ -9,7 +9,7 @@ use klamm_log::remote::{RemoteFile, SegmentObjects};
 use klamm_log::{ClosedSegment, EpochStart, LocalSegments, Log, SegmentSummary, StorageError};
 use klamm_protocol::Uuid;
 use klamm_replica::tier::{
-    Limit, LocalLog, LocalSegment, Plan, Policy, RemoteSegment, Span, Stamp, Transition, plan,
+    Limit, LocalLog, LocalSegment, Plan, Policy, RemoteSegment, SegmentState, Span, Stamp, Transition, plan,
 };
 
 use super::counters::Figure;
@@ -122,16 +122,7 @@ impl<'a> Step<'a> {
                 offset = missing_from;
                 error
             });
-            let dirs = Arc::clone(self.tier.replicas.log_dirs());
-            let evict = move |log: &Log, seen: &LocalSegments, now_ms| {
-                // A full disk takes no checkpoint, and needs the eviction most.
-                match dirs.checkpoint_start(log) {
-                    Err(error) if !error.is_full() => Err(error),
-                    _ => log.evict(seen, offset, now_ms),
-                }
-            };
-            let evicted = self.on_log(evict).await?;
-            tracing::debug!("{name}: {} segments below {offset} left the local disk", evicted.count);
+            self.evict(offset).await?;
         }
         self.check_unchanged()?;
         self.write(&plan.changes).await?;
@@ -144,6 +135,45 @@ impl<'a> Step<'a> {
                 })
             }
         }
+    }
+
+    /// Deletes the local segments below `offset`. Those below the log start may have no copy, so the log start is
+    /// stored first. A full disk cannot store it and needs the eviction most: it loses what leaves no gap.
+    async fn evict(&self, mut offset: i64) -> Result<(), TierError> {
+        let (name, dirs) = (self.partition.name(), Arc::clone(self.tier.replicas.log_dirs()));
+        match self.on_log(move |log, _, _| dirs.checkpoint_start(log)).await {
+            Ok(_) => {}
+            Err(TierError::Storage(error)) if error.is_full() => {
+                let safe = self.evictable_without_checkpoint(offset)?;
+                if safe < offset {
+                    tracing::warn!(
+                        "{name}: deleted records from offset {safe} on stay on the disk until it has room to \
+                         store the log start; free some room: {error}"
+                    );
+                }
+                offset = safe;
+            }
+            Err(error) => return Err(error),
+        }
+        let evicted = self.on_log(move |log, seen, now_ms| log.evict(seen, offset, now_ms)).await?;
+        tracing::debug!("{name}: {} segments below {offset} left the local disk", evicted.count);
+        Ok(())
+    }
+
+    /// Returns how far towards `offset` the remote segments follow each other from the log start that a restart
+    /// would find without any checkpoint.
+    fn evictable_without_checkpoint(&self, offset: i64) -> Result<i64, TierError> {
+        let (replay, id) = (self.tier.state.replay.lock(), id_of(self.partition));
+        if !replay.is_current(id) {
+            return Err(TierError::Outdated);
+        }
+        let (remote, lineage) = (replay.catalog.log(id), self.local.lineage());
+        // This counts on the first leader epoch, which the log stores before it deletes a segment.
+        let start = remote.known_start(0..offset, lineage);
+        let reached = remote.spans(start, lineage).last().map_or(start, |span| span.offsets.end);
+        // A copy that is announced may still be finished, and would then be readable before the gap.
+        let announced = remote.segments().filter(|(_, state)| *state == SegmentState::Copying);
+        Ok(announced.map(|(segment, _)| segment.offsets.end).fold(reached.min(offset), i64::min))
     }
 
     /// Looks for the remote copies in this broker's store. The error has the first offset without one.

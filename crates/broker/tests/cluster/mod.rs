@@ -6,7 +6,7 @@ mod directories;
 mod envelopes;
 mod membership;
 mod network;
-mod nodes;
+pub(crate) mod nodes;
 mod replicated;
 mod replication;
 mod settings;

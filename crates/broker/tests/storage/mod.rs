@@ -7,3 +7,4 @@ mod idle_partitions;
 mod node;
 mod replicas;
 mod starts;
+mod tiered;

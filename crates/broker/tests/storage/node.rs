@@ -10,6 +10,7 @@ use klamm_broker::WorkerThreads;
 use klamm_broker::environment::{Environment, Place, SystemClock, SystemRandom};
 use klamm_config::load::{Options, load};
 use klamm_log::disk::simulated::SimulatedDisk;
+use klamm_log::remote::RemoteStore;
 use klamm_net::TcpNetwork;
 use klamm_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use klamm_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -32,6 +33,15 @@ pub(crate) struct Node {
 impl Node {
     /// Starts a broker whose directories are those of the settings, on loopback where they name no listeners.
     pub(crate) fn start(disk: &SimulatedDisk, settings: &[&str]) -> Result<Self, String> {
+        Self::start_with_store(disk, settings, None)
+    }
+
+    /// Starts a broker that has this store for tiered topics.
+    pub(crate) fn start_with_store(
+        disk: &SimulatedDisk,
+        settings: &[&str],
+        store: Option<Arc<dyn RemoteStore>>,
+    ) -> Result<Self, String> {
         let listeners = "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0";
         let set = [&listeners].into_iter().chain(settings).map(ToString::to_string).collect();
         let loaded = load(&Options { set, ..Options::default() }).unwrap();
@@ -48,7 +58,7 @@ impl Node {
         let (stop, stopped) = oneshot::channel();
         let starting = environment.clone();
         environment.spawn(Place::Control, move || async move {
-            let mut server = match klamm_broker::start(loaded, starting).await {
+            let mut server = match klamm_broker::start_with_store(loaded, starting, store).await {
                 Ok(server) => server,
                 Err(error) => return report.send(Err(error.to_string())).unwrap(),
             };

@@ -1,0 +1,149 @@
+//! Tiered logs on a disk that has no room for their log start.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+use std::{fmt, future, io};
+
+use klamm_log::disk::Disk;
+use klamm_log::disk::simulated::{Crash, Fault, Operation, SimulatedDisk};
+use klamm_log::remote::{Bytes, RemoteStore, StoreError, StoreReply};
+use klamm_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use klamm_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use klamm_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use klamm_protocol::messages::{DeleteRecordsRequest, FetchRequest, ListOffsetsRequest};
+use klamm_protocol::{ErrorCode, Records};
+
+use crate::cluster::nodes::eventually;
+use crate::storage::node::Node;
+
+const SETTINGS: &[&str] = &[
+    "log.dirs=/a",
+    "remote.log.storage.system.enable=true",
+    "remote.log.manager.task.interval.ms=10",
+    "rlmm.config.remote.log.metadata.topic.num.partitions=1",
+    "log.initial.task.delay.ms=0",
+    "log.retention.check.interval.ms=10",
+];
+/// Each record of [`produce`] fills a segment.
+const PLAIN: [(&str, &str); 2] = [("internal.segment.bytes", "4000"), ("retention.ms", "-1")];
+const TIERED: [(&str, &str); 3] = [PLAIN[0], PLAIN[1], ("remote.storage.enable", "true")];
+const EARLIEST: i64 = -2;
+const LATEST_TIERED: i64 = -5;
+
+#[test]
+fn a_full_disk_loses_only_the_deleted_segments_that_leave_no_gap() {
+    let (disk, store) = (SimulatedDisk::seeded(1), Arc::new(Store::default()));
+    let start = || Node::start_with_store(&disk, SETTINGS, Some(store.clone())).unwrap();
+    let node = start();
+    node.create_topic("plain", &PLAIN);
+    node.create_topic("uncopied", &TIERED);
+    node.create_topic("partly", &TIERED);
+    produce(&node, "partly", 0..3);
+    eventually("both closed segments are copied", || offset_at(&node, "partly", LATEST_TIERED) == Some(1));
+
+    // From here on no copy is announced or expired, and no log start is stored.
+    for file in ["__remote_log_metadata", "log-start-offset-checkpoint"] {
+        disk.inject(Fault::always(Operation::Write, file, io::ErrorKind::StorageFull));
+    }
+    produce(&node, "partly", 3..6);
+    produce(&node, "uncopied", 0..6);
+    produce(&node, "plain", 0..6);
+    delete_records(&node, "partly", 5);
+    delete_records(&node, "uncopied", 5);
+    eventually("copied segments go", || local_start(&disk, "partly") >= 2);
+    eventually("segments behind no copy go", || local_start(&disk, "uncopied") == 5);
+    // Between these deletions a whole round of retention passes over the tiered logs.
+    for offset in [1, 2, 3] {
+        delete_records(&node, "plain", offset);
+        eventually("retention runs", || local_start(&disk, "plain") == offset);
+    }
+    assert_eq!(local_start(&disk, "partly"), 2, "the segments without a copy stay");
+
+    drop(node);
+    disk.restart(Crash::Process);
+    disk.heal();
+    let node = start();
+    for topic in ["partly", "uncopied"] {
+        eventually("every offset from the log start on can be read", || {
+            let start = offset_at(&node, topic, EARLIEST);
+            start
+                .is_some_and(|start| start <= 5 && (start..6).all(|offset| is_readable(&node, topic, offset)))
+        });
+    }
+    delete_records(&node, "partly", 5);
+    eventually("the rest goes once there is room", || local_start(&disk, "partly") == 5);
+}
+
+fn produce(node: &Node, topic: &'static str, offsets: Range<i64>) {
+    for offset in offsets {
+        assert_eq!(node.produce(topic, &"x".repeat(3000)), Ok(offset));
+    }
+}
+
+fn delete_records(node: &Node, topic: &'static str, offset: i64) {
+    let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset }];
+    let topics = vec![DeleteRecordsTopic { name: topic.into(), partitions }];
+    let response = node.ask(&DeleteRecordsRequest { topics, timeout_ms: 10_000 }, 2);
+    assert_eq!(response.topics[0].partitions[0].error_code, ErrorCode::NONE);
+}
+
+fn offset_at(node: &Node, topic: &'static str, timestamp: i64) -> Option<i64> {
+    let partitions = vec![ListOffsetsPartition { timestamp, ..Default::default() }];
+    let topics = vec![ListOffsetsTopic { name: topic.into(), partitions }];
+    let response = node.ask(&ListOffsetsRequest { replica_id: -1, topics, ..Default::default() }, 9);
+    let found = &response.topics[0].partitions[0];
+    (found.error_code == ErrorCode::NONE).then_some(found.offset)
+}
+
+fn is_readable(node: &Node, topic: &'static str, fetch_offset: i64) -> bool {
+    let partitions = vec![FetchPartition { fetch_offset, partition_max_bytes: 4000, ..Default::default() }];
+    let topics = vec![FetchTopic { topic: topic.into(), partitions, ..Default::default() }];
+    let response =
+        node.ask(&FetchRequest { topics, max_wait_ms: 100, min_bytes: 1, ..Default::default() }, 12);
+    let records = response.responses[0].partitions[0].records.as_ref().and_then(Records::as_bytes);
+    records.is_some_and(|batches| batches.starts_with(&fetch_offset.to_be_bytes()))
+}
+
+/// Returns the base offset of a topic's first segment on the disk.
+fn local_start(disk: &SimulatedDisk, topic: &str) -> i64 {
+    let entries = disk.list(Path::new(&format!("/a/{topic}-0"))).unwrap();
+    entries.iter().filter_map(|entry| entry.name.strip_suffix(".log")?.parse().ok()).min().unwrap()
+}
+
+/// An object store in memory.
+#[derive(Default)]
+struct Store(Mutex<BTreeMap<String, Bytes>>);
+
+impl fmt::Display for Store {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a store in memory")
+    }
+}
+
+impl RemoteStore for Store {
+    fn put(&self, key: &str, content: Bytes) -> StoreReply<()> {
+        self.0.lock().unwrap().insert(key.to_owned(), content);
+        Box::pin(future::ready(Ok(())))
+    }
+
+    fn get(&self, key: &str, range: Range<u64>) -> StoreReply<Bytes> {
+        let part =
+            |it: &Bytes| it.slice(it.len().min(range.start as usize)..it.len().min(range.end as usize));
+        let found = self.0.lock().unwrap().get(key).map(part);
+        Box::pin(future::ready(found.ok_or_else(|| StoreError::Missing(key.to_owned()))))
+    }
+
+    fn folders(&self, folder: &str) -> StoreReply<Vec<String>> {
+        let prefix = format!("{folder}/");
+        let name = |key: &String| Some(key.strip_prefix(&prefix)?.split_once('/')?.0.to_owned());
+        let names: BTreeSet<String> = self.0.lock().unwrap().keys().filter_map(name).collect();
+        Box::pin(future::ready(Ok(Vec::from_iter(names))))
+    }
+
+    fn remove_folder(&self, folder: &str) -> StoreReply<()> {
+        self.0.lock().unwrap().retain(|key, _| !key.starts_with(&format!("{folder}/")));
+        Box::pin(future::ready(Ok(())))
+    }
+}
