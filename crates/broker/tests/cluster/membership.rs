@@ -1,16 +1,17 @@
 //! Nodes join, hand on what only the controller can do, leave, and die.
 
+use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
-use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::create_topics_request::CreatableTopic;
 use klamm_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use klamm_protocol::messages::{
-    CreateTopicsRequest, DescribeClusterRequest, DescribeQuorumRequest, MetadataRequest,
-    UnregisterBrokerRequest, UnregisterControllerRequest,
+    BrokerHeartbeatRequest, CreateTopicsRequest, DescribeClusterRequest, DescribeQuorumRequest,
+    MetadataRequest, UnregisterBrokerRequest, UnregisterControllerRequest,
 };
+use klamm_protocol::{ApiKey, Decode, ErrorCode, Reader, header};
 
-use crate::cluster::nodes::{Cluster, Role, eventually};
+use crate::cluster::nodes::{Cluster, PATIENCE, Role, eventually};
 
 const THREE: &[Role] = &[Role::Both, Role::Both, Role::Both];
 const SPLIT: &[Role] = &[Role::Controller, Role::Broker, Role::Broker];
@@ -111,21 +112,42 @@ fn replicas_that_are_placed_on_a_starting_broker_stay() {
     assert!(strays.is_empty(), "{strays:?}");
 }
 
+/// Returns a broker's heartbeats. Each reaches the controller when the sender beside it is dropped.
+fn hold_heartbeats(cluster: &Cluster, broker_id: i32) -> Receiver<(BrokerHeartbeatRequest, Sender<()>)> {
+    let (hold, heartbeats) = channel();
+    cluster.intercept_controller(1, move |request| {
+        let mut reader = Reader::new(request);
+        let Ok((ApiKey::BrokerHeartbeat, header)) = header::decode_request(&mut reader) else { return };
+        let heartbeat = BrokerHeartbeatRequest::decode(&mut reader, header.request_api_version).unwrap();
+        let (held, released) = channel();
+        if heartbeat.broker_id == broker_id && hold.send((heartbeat, held)).is_ok() {
+            let _ = released.recv();
+        }
+    });
+    heartbeats
+}
+
 /// Its epoch is stale from then on, whatever it waits for.
 #[test]
 fn a_broker_that_is_unregistered_while_it_starts_registers_again() {
     let mut cluster = Cluster::new(SPLIT, &[]);
     cluster.start_all(&[1, 2]);
+    let heartbeats = hold_heartbeats(&cluster, 3);
     cluster.begin(3);
-    let mut forgotten = 0;
-    while forgotten < 3 && !cluster.has_become_ready(3) {
+    let mut stale_epoch = -1;
+    // A broker wants to stay fenced while it catches up, and then waits to be unfenced.
+    for want_fence in [true, false, true] {
+        let (heartbeat, _held) = std::iter::repeat_with(|| heartbeats.recv_timeout(PATIENCE))
+            .map(|held| held.expect("it goes on with its start"))
+            .find(|(it, _)| it.broker_epoch > stale_epoch && it.want_fence == want_fence)
+            .unwrap();
+        stale_epoch = heartbeat.broker_epoch;
+        assert!(!cluster.has_become_ready(3), "it was registered before it was ready");
         let request = UnregisterBrokerRequest { broker_id: 3 };
-        match cluster.ask(2, &request, 0).error_code {
-            ErrorCode::NONE => forgotten += 1,
-            error_code => assert_eq!(error_code, ErrorCode::BROKER_ID_NOT_REGISTERED),
-        }
+        assert_eq!(cluster.ask(2, &request, 0).error_code, ErrorCode::NONE);
     }
-    assert!(forgotten > 0, "it was registered before it was ready");
+    drop(heartbeats);
+    cluster.ready(3);
     eventually("it is alive", || cluster.alive(2) == [2, 3]);
 }
 

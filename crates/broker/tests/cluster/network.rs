@@ -1,9 +1,10 @@
 //! Names instead of addresses: every socket is one on loopback with a free port, and a name leads to it.
 
 use std::collections::BTreeMap;
-use std::io;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::io::{self, Read, Write};
+use std::net::{IpAddr, Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
+use std::thread;
 
 use klamm_net::{BoxFuture, Listener, Network, Stream, TcpNetwork};
 
@@ -26,11 +27,45 @@ impl Names {
         self.unreachable.lock().unwrap().push(named(host, port));
     }
 
+    /// Leads the name of a port that listens to a relay, which shows `inspect` each request before it goes on.
+    pub(crate) fn intercept(&self, host: &str, port: u16, inspect: impl Fn(&[u8]) + Clone + Send + 'static) {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        let real = self.sockets.lock().unwrap().insert(named(host, port), listener.local_addr().unwrap());
+        let real = real.expect("it has listened");
+        thread::spawn(move || {
+            for client in listener.incoming().flatten() {
+                let (Ok(server), inspect) = (TcpStream::connect(real), inspect.clone()) else { continue };
+                thread::spawn(move || relay(&client, &server, inspect));
+            }
+        });
+    }
+
     /// How often nodes have connected to a node's port.
     pub(crate) fn dialled(&self, host: &str, port: u16) -> usize {
         let address = named(host, port);
         self.dialled.lock().unwrap().iter().filter(|dialled| **dialled == address).count()
     }
+}
+
+/// Passes requests and answers on until either side closes its connection.
+fn relay(mut client: &TcpStream, mut server: &TcpStream, inspect: impl Fn(&[u8])) {
+    let _ = (client.set_nodelay(true), server.set_nodelay(true));
+    thread::scope(|scope| {
+        scope.spawn(move || {
+            let _ = io::copy(&mut server, &mut client);
+            let _ = client.shutdown(Shutdown::Both);
+        });
+        let mut pass_request = || {
+            let mut size = [0; 4];
+            client.read_exact(&mut size)?;
+            let mut request = vec![0; u32::from_be_bytes(size) as usize];
+            client.read_exact(&mut request)?;
+            inspect(&request);
+            server.write_all(&[&size[..], &request[..]].concat())
+        };
+        while pass_request().is_ok() {}
+        let _ = server.shutdown(Shutdown::Both);
+    });
 }
 
 /// `node7` is 10.0.0.7.

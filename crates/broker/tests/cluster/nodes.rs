@@ -238,6 +238,12 @@ impl Cluster {
         self.names.make_unreachable(&format!("node{id}"), 9092);
     }
 
+    /// Shows `inspect` each request on the connections that are opened to a running controller from now on. The
+    /// request goes on when it returns.
+    pub(crate) fn intercept_controller(&self, id: i32, inspect: impl Fn(&[u8]) + Clone + Send + 'static) {
+        self.names.intercept(&format!("node{id}"), 9093, inspect);
+    }
+
     pub(crate) fn address(&self, id: i32, port: u16) -> SocketAddr {
         self.names.real(&format!("node{id}"), port).expect("it has listened")
     }

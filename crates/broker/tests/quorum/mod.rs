@@ -3,4 +3,7 @@
 
 mod cluster;
 mod node;
+#[allow(unreachable_pub)]
+#[path = "../../../../proof/peers/src/launcher/ports.rs"]
+mod ports;
 mod voters;

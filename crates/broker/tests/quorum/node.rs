@@ -1,7 +1,7 @@
 //! A node on a simulated disk, which outlives it.
 
 use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -61,9 +61,9 @@ struct Running {
     ended: Receiver<Result<(), String>>,
 }
 
-/// A port that nobody has right now.
+/// Returns a port that no other test gets, and that the system gives to no socket while its node is down.
 pub(crate) fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
+    super::ports::free_port().unwrap()
 }
 
 impl Node {
