@@ -11,6 +11,7 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use foldhash::fast::RandomState;
 use klamm_protocol::{ErrorCode, Uuid};
 
 /// The session id of requests and answers without a session.
@@ -152,7 +153,7 @@ pub struct FetchSessions {
     slots: usize,
     /// Partitions in the session of one consumer.
     partitions_max: usize,
-    sessions: HashMap<i32, Session>,
+    sessions: HashMap<i32, Session, RandomState>,
 }
 
 struct Session {
@@ -164,16 +165,16 @@ struct Session {
     next_epoch: i32,
     /// Partitions in the order of service; a key's position is in `positions`.
     order: BTreeMap<u64, (PartitionKey, CachedPartition)>,
-    positions: HashMap<PartitionKey, u64>,
+    positions: HashMap<PartitionKey, u64, RandomState>,
     next_position: u64,
     /// Partitions that are not in `order` for now.
-    parked: HashMap<PartitionKey, CachedPartition>,
+    parked: HashMap<PartitionKey, CachedPartition, RandomState>,
 }
 
 impl FetchSessions {
     /// A cache with room for `slots` sessions (`max.incremental.fetch.session.cache.slots`).
     pub fn new(slots: usize) -> Self {
-        Self { slots, partitions_max: usize::MAX, sessions: HashMap::new() }
+        Self { slots, partitions_max: usize::MAX, sessions: HashMap::default() }
     }
 
     /// Sets how many partitions the session of a consumer may have. One that grows beyond that ends.
@@ -350,9 +351,9 @@ impl Session {
             used_ms: now_ms,
             next_epoch: next_epoch(INITIAL_EPOCH),
             order: BTreeMap::new(),
-            positions: HashMap::new(),
+            positions: HashMap::default(),
             next_position: 0,
-            parked: HashMap::new(),
+            parked: HashMap::default(),
         };
         for (key, wanted) in &request.partitions {
             session.upsert(key.clone(), *wanted);

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::task::{Wake, Waker};
 
+use foldhash::fast::RandomState;
 use klamm_protocol::ErrorCode;
 use klamm_replica::{FetchPlan, PartitionKey, SessionRequest, Wanted};
 use parking_lot::Mutex;
@@ -45,7 +46,7 @@ struct Session {
 #[derive(Default)]
 struct Parked {
     by_spot: BTreeMap<Spot, (PartitionKey, Waiting)>,
-    spots: HashMap<PartitionKey, Spot>,
+    spots: HashMap<PartitionKey, Spot, RandomState>,
     count: u64,
 }
 

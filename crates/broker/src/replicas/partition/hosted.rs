@@ -3,16 +3,16 @@
 //! Requests read an immutable table. Adding or removing partitions publishes a new one. A change costs what
 //! changed.
 
-use std::hash::{BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 
+use foldhash::quality::FixedState;
 use imbl::GenericHashMap;
 use imbl::shared_ptr::DefaultSharedPtr;
 use klamm_protocol::Uuid;
 
 use crate::replicas::partition::Partition;
 
-type HashMap<K, V> = GenericHashMap<K, V, BuildHasherDefault<DefaultHasher>, DefaultSharedPtr>;
+type HashMap<K, V> = GenericHashMap<K, V, FixedState, DefaultSharedPtr>;
 
 /// A topic with the partitions of it that are here.
 #[derive(Clone)]
