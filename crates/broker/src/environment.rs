@@ -52,6 +52,10 @@ pub trait Executors: Send + Sync {
     fn large_session_partitions(&self) -> usize {
         crate::limits::LARGE_SESSION_PARTITIONS
     }
+    /// Returns the rate of produce requests from which answers to followers are gathered. A simulation lowers it too.
+    fn busy_requests_per_second(&self) -> u64 {
+        crate::limits::BUSY_REQUESTS_PER_SECOND
+    }
     /// Runs work that waits on the disk, away from the threads that run tasks.
     fn run_blocking(&self, work: Box<dyn FnOnce() + Send>);
     /// Runs such work of the watch, which must not wait behind any other.

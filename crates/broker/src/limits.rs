@@ -81,6 +81,15 @@ pub(crate) const FETCHER_BUFFER_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// add one.
 pub(crate) const LARGE_SESSION_PARTITIONS: usize = 64;
 
+/// From this many produce requests a second on, a node gathers its answers to followers.
+pub(crate) const BUSY_REQUESTS_PER_SECOND: u64 = 400;
+
+/// An answer of this size is worth its round trip, and is not held for more.
+pub(crate) const GATHERED_BYTES_MAX: usize = 64 * 1024;
+
+/// A follower that allows a shorter wait (`replica.fetch.wait.max.ms`) is never held.
+pub(crate) const GATHERED_WAIT_MS_MIN: u64 = 250;
+
 /// An idle partition of a consumer's session is read again after this time, or up to twice as late.
 pub(crate) const CONSUMER_PARKING_MS: i64 = 5000;
 

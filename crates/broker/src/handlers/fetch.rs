@@ -22,12 +22,12 @@ use klamm_protocol::messages::fetch_response::{
 use klamm_protocol::{ErrorCode, Reader as BytesReader, Records};
 use klamm_replica::{FetchPlan, PartitionAnswer, PartitionKey, TopicKey, Wanted};
 use tokio::sync::Notify;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::broker::Broker;
 use crate::handlers::fetch_plan::{Found, find_all, plan, reader};
 use crate::handlers::leader_endpoints::leader_endpoints;
-use crate::limits::TIER_READS_PER_FETCH_MAX;
+use crate::limits::{GATHERED_BYTES_MAX, GATHERED_WAIT_MS_MIN, TIER_READS_PER_FETCH_MAX};
 use crate::replicas::parking::SessionFetch;
 use crate::replicas::partition::{FetchedPartition, Partition, Reader, Waiting};
 use crate::replicas::replication::Nearby;
@@ -79,6 +79,9 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: BytesReader<'_>) ->
         return Ok(Outcome::Later(Box::pin(fetch.read_cold(cold))));
     }
     let fetched = fetch.read(Pass::First);
+    if let Some(beat) = fetch.held_until(&fetched) {
+        return Ok(Outcome::Later(Box::pin(fetch.gather(beat))));
+    }
     match fetch.is_complete(&fetched) {
         true => Ok(Outcome::Respond(fetch.answer(fetched)?)),
         false => Ok(Outcome::Later(Box::pin(fetch.wait()))),
@@ -91,6 +94,8 @@ struct Limits {
     max_bytes: usize,
     deadline: Instant,
     may_wait: bool,
+    /// Whether the wait is so long that a few milliseconds of it may go to gathering.
+    may_gather: bool,
     /// Whether the consumer is over its quota, and gets no records.
     is_over_quota: bool,
 }
@@ -106,6 +111,7 @@ impl Limits {
             max_bytes,
             deadline: Instant::now() + Duration::from_millis(wait_ms),
             may_wait: wait_ms > 0,
+            may_gather: wait_ms >= GATHERED_WAIT_MS_MIN,
             is_over_quota: quota_bytes == 0,
         }
     }
@@ -135,6 +141,8 @@ struct Fetch {
 enum Pass<'a> {
     /// For the first time: what a follower has counts.
     First,
+    /// Again, after the answer was held for a beat.
+    Gathered,
     /// Again, with the signal that ends the request's wait.
     Again(&'a Arc<Notify>),
 }
@@ -328,6 +336,21 @@ impl Fetch {
             || fetched.is_cut
             || fetched.bytes >= self.limits.min_bytes
             || self.session.as_ref().map_or(self.plan.partitions.is_empty(), SessionFetch::is_outdated)
+    }
+
+    /// Returns the time until which a follower's answer is held for more records, if the node is busy.
+    fn held_until(&self, fetched: &Fetched) -> Option<Instant> {
+        let is_small = !fetched.is_urgent && !fetched.is_cut && fetched.bytes < GATHERED_BYTES_MAX;
+        let may_hold = matches!(self.reader, Reader::Follower { .. }) && self.limits.may_gather && is_small;
+        may_hold.then(|| self.broker.replicas().gathering().next_beat()).flatten()
+    }
+
+    /// Sleeps until the beat, so that no append wakes it, and then answers with all that has come.
+    async fn gather(mut self, beat: Instant) -> Result<Response, RequestError> {
+        sleep_until(beat).await;
+        self.catch_up();
+        let fetched = self.read(Pass::Gathered);
+        if self.is_complete(&fetched) { self.answer(fetched) } else { self.wait().await }
     }
 
     /// Waits for enough bytes, for an error, or for the request's time to pass.

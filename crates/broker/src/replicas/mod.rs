@@ -3,6 +3,7 @@
 pub(crate) mod apply_metadata;
 pub(crate) mod directory_assignments;
 mod find_partition;
+mod gathering;
 pub(crate) mod giving_way;
 pub(crate) mod log_maintenance;
 pub(crate) mod offline_directories;
@@ -22,6 +23,7 @@ use klamm_replica::{FetchSessions, Position};
 use parking_lot::{Mutex, MutexGuard};
 
 use self::directory_assignments::DirectoryAssignments;
+use self::gathering::Gathering;
 use self::offline_directories::OfflineDirectories;
 use self::parking::Parking;
 use self::partition::{HostedTopics, Partition};
@@ -44,6 +46,7 @@ pub(crate) struct Replicas {
     log_dirs: Arc<LogDirs>,
     fetch_sessions: Mutex<FetchSessions>,
     parking: Parking,
+    gathering: Gathering,
     moves: Moves,
     directory_assignments: DirectoryAssignments,
     isr_changes: IsrChanges,
@@ -88,6 +91,7 @@ impl Replicas {
         let config = node.config();
         let sessions_max = config.max_incremental_fetch_session_cache_slots.max(0) as usize;
         let cleaner_ran_ms = node.environment().clock.monotonic_ms().into();
+        let gathering = Gathering::new(node.environment().executors.busy_requests_per_second());
         Self {
             node,
             controller_client,
@@ -97,6 +101,7 @@ impl Replicas {
             log_dirs,
             fetch_sessions: Mutex::new(FetchSessions::new(sessions_max)),
             parking: Parking::default(),
+            gathering,
             moves: Moves::default(),
             directory_assignments: DirectoryAssignments::default(),
             isr_changes: IsrChanges::default(),
@@ -143,6 +148,10 @@ impl Replicas {
 
     pub(crate) fn parking(&self) -> &Parking {
         &self.parking
+    }
+
+    pub(crate) fn gathering(&self) -> &Gathering {
+        &self.gathering
     }
 
     /// In-sync replicas on their way to the controller.
