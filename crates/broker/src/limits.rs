@@ -147,7 +147,14 @@ pub(crate) const METADATA_WAIT_MS_MAX: u64 = 1000;
 /// another. After that it is given as the metadata has it.
 pub(crate) const LOST_LEADER_MS_MAX: u64 = 1000;
 
-/// How long such an answer waits on after the election. The new leader needs a moment to apply the same
+/// How long an answer to franz-go waits while it would name a leader that cannot be reached. The client would
+/// act on an outdated answer for just as long, and gives a request up after twice that time.
+pub(crate) const DOUBTED_LEADER_MS_MAX: u64 = 5000;
+
+/// How often a doubted broker is dialled, for a third of `klamm.cut.off.timeout.ms` each time.
+pub(crate) const DOUBT_DIALS_MAX: usize = 6;
+
+/// How long an answer that has waited for a leader waits on after the election. The new leader needs a moment to apply the same
 /// metadata, and a client that it refuses backs off for 100 ms or more.
 pub(crate) const NEW_LEADER_MS: u64 = 10;
 

@@ -34,6 +34,7 @@ pub(crate) struct Node {
     heartbeat_due: Notify,
     stopping: watch::Sender<bool>,
     is_cut_off: AtomicBool,
+    cut_off_at_ms: AtomicI64,
     hang_ups: watch::Sender<()>,
     condition: Condition,
     events: Arc<Events>,
@@ -65,6 +66,7 @@ impl Node {
             heartbeat_due: Notify::new(),
             stopping: watch::Sender::new(false),
             is_cut_off: AtomicBool::new(false),
+            cut_off_at_ms: AtomicI64::new(0),
             hang_ups: watch::Sender::new(()),
             condition: Condition::default(),
             events: Arc::default(),
@@ -219,12 +221,21 @@ impl Node {
         self.is_cut_off.load(Ordering::Acquire)
     }
 
+    /// Whether it has been cut off for less than a session, so that its clients may still be looking for leaders.
+    pub(crate) fn is_newly_cut_off(&self) -> bool {
+        let since_ms = || self.environment.clock.monotonic_ms() - self.cut_off_at_ms.load(Ordering::Relaxed);
+        self.is_cut_off() && since_ms() < i64::from(self.config().broker_session_timeout_ms)
+    }
+
     /// Whether clients must not be sent to a broker, because it is this one and is cut off.
     pub(crate) fn is_shunned(&self, broker_id: i32) -> bool {
         broker_id == self.node_id && self.is_cut_off()
     }
 
     pub(crate) fn set_cut_off(&self, is_cut_off: bool) {
+        if is_cut_off {
+            self.cut_off_at_ms.store(self.environment.clock.monotonic_ms(), Ordering::Relaxed);
+        }
         self.is_cut_off.store(is_cut_off, Ordering::Release);
         if is_cut_off {
             self.hang_up_clients();

@@ -114,6 +114,9 @@ pub(crate) enum RequestError {
     /// closed for this.
     #[error("the request is too heavy for a worker")]
     Heavy,
+    /// The broker has just lost its cluster, and the client would act on a stale answer for seconds.
+    #[error("the broker is cut off, so another one has to answer")]
+    CutOff,
     /// The broker is stopping.
     #[error("the broker is stopping")]
     Stopping,

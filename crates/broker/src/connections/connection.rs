@@ -18,6 +18,7 @@ use klamm_net::{BufferPool, FrameError, Inbound, Outbound, Stream};
 use tokio::time::{Instant, Sleep};
 
 use crate::broker::Broker;
+use crate::connections::reset::Resetter;
 use crate::controller::dead_brokers;
 use crate::handlers::dispatch;
 use crate::limits::{AUTHENTICATION_MS_MAX, REQUESTS_IN_FLIGHT_MAX, SHUTDOWN_GRACE_MS, UNSENT_BYTES_MAX};
@@ -57,7 +58,13 @@ pub(crate) enum Closed {
 }
 
 /// Serves a connection until it ends.
-pub(crate) async fn serve(broker: Arc<Broker>, stream: Stream, peer: Peer, pool: BufferPool) {
+pub(super) async fn serve(
+    broker: Arc<Broker>,
+    stream: Stream,
+    resetter: Resetter,
+    peer: Peer,
+    pool: BufferPool,
+) {
     let hung_up = hang_up(broker.clone(), peer.role);
     let mut connection = Connection::new(broker, stream, peer, pool);
     let closed = {
@@ -82,6 +89,11 @@ pub(crate) async fn serve(broker: Arc<Broker>, stream: Stream, peer: Peer, pool:
     broker.shared_partitions().disconnected(connection_id);
     if matches!(closed, Closed::ByPeer | Closed::Io(_)) {
         connection.tell_of_lost_broker();
+    }
+    if matches!(closed, Closed::CutOff | Closed::Request(RequestError::CutOff))
+        && connection.peer.is_franz_go()
+    {
+        resetter.arm();
     }
 }
 
@@ -352,6 +364,9 @@ impl Connection {
     fn report(&self, closed: &Closed) {
         let peer = self.peer.address;
         match closed {
+            Closed::Request(RequestError::CutOff) => {
+                tracing::debug!("reset the connection from {peer}: {closed}")
+            }
             Closed::Frame(_) | Closed::Request(_) => {
                 tracing::warn!("closed the connection from {peer}: {closed}");
             }

@@ -11,6 +11,7 @@ use tokio::sync::oneshot;
 
 use crate::broker::Broker;
 use crate::connection_count::Refused;
+use crate::connections::reset::Resetter;
 use crate::connections::{connection, handshake};
 use crate::environment::{Environment, ExecutorStopped, Place};
 use crate::limits::ACCEPT_RETRY_MS;
@@ -51,7 +52,11 @@ pub(crate) async fn accept_all(
     loop {
         match listener.accept().await {
             // The node is sick. A closed connection sends a client to the next broker; an open one would hang.
-            Ok(_) if role == ListenerRole::Broker && broker.condition().is_closed() => {}
+            Ok(accepted) if role == ListenerRole::Broker && broker.condition().is_closed() => {
+                if let Ok(stream) = accepted.attach(broker.socket_buffers()) {
+                    Resetter::of(&stream).arm();
+                }
+            }
             Ok(accepted) => {
                 let Some(accepted) = pacer.admit(broker.security(), broker.connections(), accepted).await
                 else {
@@ -112,8 +117,9 @@ fn hand_over(
         match accepted.attach(sizes) {
             Ok(stream) => {
                 note(&broker, &peer, stream.cutter());
+                let resetter = Resetter::of(&stream);
                 if let Some(stream) = handshake::secure(&broker, stream, &mut peer).await {
-                    connection::serve(broker, stream, peer, worker_pool()).await;
+                    connection::serve(broker, stream, resetter, peer, worker_pool()).await;
                 }
             }
             Err(error) => tracing::warn!("cannot serve the connection from {address}: {error}"),

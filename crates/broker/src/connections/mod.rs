@@ -3,3 +3,4 @@
 pub(crate) mod connection;
 mod handshake;
 pub(crate) mod listener;
+mod reset;

@@ -20,7 +20,7 @@ use klamm_security::acl::Operation;
 use crate::broker::Broker;
 use crate::internal_topics;
 use crate::requests::RequestContext;
-use crate::response::{HandlerResult, Outcome};
+use crate::response::{HandlerResult, Outcome, RequestError};
 use crate::security::authorization::Resource;
 use crate::security::peer::Peer;
 
@@ -35,17 +35,32 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         return context.respond(&refused);
     }
     keep_each_once(&mut request);
+    // franz-go acts on an answer for five seconds. Other clients ask again at once, and their Produce and Fetch
+    // requests would queue behind an answer that waits.
+    let asks_for_brokers_only = context.version > 0 && request.topics.as_ref().is_some_and(Vec::is_empty);
+    let needs_lasting_leaders = context.peer.is_franz_go() && !asks_for_brokers_only;
+    // The refusal ends after a while, since a client may know no other broker.
+    if needs_lasting_leaders && context.broker.is_newly_cut_off() {
+        return Err(RequestError::CutOff);
+    }
     let missing = topics_to_create(context, &request);
     let names_any = |image: &MetadataImage, leaders: &BTreeSet<i32>| is_led_by(image, &request, leaders);
     let names_lost_leader = context.broker.replicas().names_lost_leader(names_any);
-    if missing.is_empty() && !names_lost_leader {
+    let names_doubted_leader =
+        needs_lasting_leaders && context.broker.replicas().names_doubted_leader(names_any);
+    if missing.is_empty() && !names_lost_leader && !names_doubted_leader {
         return context.respond(&answer(context.broker, context.peer, context.version, &request));
     }
     let (broker, peer, responder) = (context.broker.clone(), context.peer.clone(), context.responder());
     let request = request.into_static();
     if missing.is_empty() {
         return Ok(Outcome::Later(Box::pin(async move {
-            broker.replicas().wait_for_successors(|image, leaders| is_led_by(image, &request, leaders)).await;
+            let names_any =
+                |image: &MetadataImage, leaders: &BTreeSet<i32>| is_led_by(image, &request, leaders);
+            if names_doubted_leader {
+                broker.replicas().wait_out_doubts(names_any).await;
+            }
+            broker.replicas().wait_for_successors(names_any).await;
             responder.encode(&answer(&broker, &peer, responder.version, &request))
         })));
     }

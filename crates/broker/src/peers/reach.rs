@@ -18,6 +18,8 @@ pub(crate) enum Reach {
 pub(crate) async fn reach(environment: &Environment, host: &str, port: u16, limit: Duration) -> Reach {
     match tokio::time::timeout(limit, environment.network.dial(host, port)).await {
         Ok(Ok(_)) => Reach::Accepts,
+        // A sick node resets what it accepts, at times before the dial has returned.
+        Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionReset => Reach::Accepts,
         Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => Reach::Refuses,
         _ => Reach::Silent,
     }

@@ -51,6 +51,11 @@ impl Peer {
             .is_some_and(|it| it.name.contains("rdkafka") || it.name.starts_with("confluent-kafka-"))
     }
 
+    /// Whether the client is franz-go, which asks for metadata at most once in five seconds.
+    pub(crate) fn is_franz_go(&self) -> bool {
+        self.software.get().is_some_and(|it| it.name == "kgo")
+    }
+
     /// Whether requests of this client come by way of a broker, this one or another.
     pub(crate) fn is_through_broker(&self) -> bool {
         self.is_enveloped || self.role == ListenerRole::Broker

@@ -4,6 +4,7 @@ mod answers;
 mod coordinators;
 mod directories;
 mod envelopes;
+mod franz_go;
 mod membership;
 mod network;
 pub(crate) mod nodes;

@@ -3,6 +3,8 @@
 //! A client whose leader dies asks another broker for the successor within milliseconds, when there is none.
 //! Told of the dead leader again, some clients wait a second before they ask once more. So an answer that
 //! would name a lost leader waits until the election is published, as long as an election takes at most.
+//!
+//! A leader that is cut off ends no connection. The watch reports it as doubted, and answers can wait for that too.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,7 +14,7 @@ use klamm_metadata::MetadataImage;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
-use crate::limits::{LOST_LEADER_MS_MAX, NEW_LEADER_MS};
+use crate::limits::{DOUBTED_LEADER_MS_MAX, LOST_LEADER_MS_MAX, NEW_LEADER_MS};
 use crate::replicas::Replicas;
 
 /// The leaders that are lost, and since when.
@@ -20,6 +22,7 @@ use crate::replicas::Replicas;
 pub(crate) struct LostLeaders {
     since_ms: Mutex<BTreeMap<i32, i64>>,
     is_any: AtomicBool,
+    doubted: Mutex<BTreeSet<i32>>,
     found: Notify,
 }
 
@@ -53,17 +56,17 @@ impl LostLeaders {
         since_ms.iter().filter(|(_, since_ms)| is_recent(**since_ms)).map(|(id, _)| *id).collect()
     }
 
-    /// Waits until `names` finds none of the lost leaders any more, looking again whenever there is new
+    /// Waits until `names` finds none of the `lost` leaders any more, looking again whenever there is new
     /// metadata or a leader answers.
     async fn wait_until_unnamed(
         &self,
         mut images: watch::Receiver<()>,
-        now_ms: impl Fn() -> i64,
+        lost: impl Fn() -> BTreeSet<i32>,
         names: impl Fn(&BTreeSet<i32>) -> bool,
     ) {
         loop {
             let found = self.found.notified();
-            let lost = self.recent(now_ms());
+            let lost = lost();
             if lost.is_empty() || !names(&lost) {
                 return;
             }
@@ -93,11 +96,45 @@ impl Replicas {
     pub(crate) async fn wait_for_successors(&self, names: impl Fn(&MetadataImage, &BTreeSet<i32>) -> bool) {
         let elected = self.fetchers().lost_leaders().wait_until_unnamed(
             self.node().image_changes(),
-            || self.node().environment().clock.monotonic_ms(),
+            || self.lost_leaders(),
             |lost| names(&self.node().image(), lost),
         );
         let _ = tokio::time::timeout(Duration::from_millis(LOST_LEADER_MS_MAX), elected).await;
         tokio::time::sleep(Duration::from_millis(NEW_LEADER_MS)).await;
+    }
+
+    /// Notes that a broker may be cut off. Returns `false` if it is doubted already.
+    pub(crate) fn doubt(&self, broker_id: i32) -> bool {
+        self.fetchers().lost_leaders().doubted.lock().insert(broker_id)
+    }
+
+    pub(crate) fn end_doubt(&self, broker_id: i32) {
+        let leaders = self.fetchers().lost_leaders();
+        leaders.doubted.lock().remove(&broker_id);
+        leaders.found.notify_waiters();
+    }
+
+    fn doubted(&self) -> BTreeSet<i32> {
+        self.fetchers().lost_leaders().doubted.lock().clone()
+    }
+
+    /// Whether an answer from the present metadata would name a doubted leader.
+    pub(crate) fn names_doubted_leader(
+        &self,
+        names: impl Fn(&MetadataImage, &BTreeSet<i32>) -> bool,
+    ) -> bool {
+        let doubted = self.doubted();
+        !doubted.is_empty() && names(&self.node().image(), &doubted)
+    }
+
+    /// Waits until such a leader is replaced or no longer doubted, for a limited time.
+    pub(crate) async fn wait_out_doubts(&self, names: impl Fn(&MetadataImage, &BTreeSet<i32>) -> bool) {
+        let settled = self.fetchers().lost_leaders().wait_until_unnamed(
+            self.node().image_changes(),
+            || self.doubted(),
+            |doubted| names(&self.node().image(), doubted),
+        );
+        let _ = tokio::time::timeout(Duration::from_millis(DOUBTED_LEADER_MS_MAX), settled).await;
     }
 }
 
@@ -135,7 +172,7 @@ mod tests {
             let (lost, leader, images) = (LostLeaders::default(), Cell::new(1), watch::Sender::new(()));
             lost.lose(1, 0);
             let names = |lost: &BTreeSet<i32>| lost.contains(&leader.get());
-            let mut waiting = Box::pin(lost.wait_until_unnamed(images.subscribe(), || 1, names));
+            let mut waiting = Box::pin(lost.wait_until_unnamed(images.subscribe(), || lost.recent(1), names));
             assert!(waiting.as_mut().poll(&mut context).is_pending());
             images.send_replace(());
             assert!(waiting.as_mut().poll(&mut context).is_pending(), "the metadata still names it");

@@ -6,6 +6,7 @@
 //! which `cut_off` decides.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
@@ -14,6 +15,7 @@ use klamm_metadata::cluster::BrokerRegistration;
 use klamm_protocol::messages::FetchRequest;
 use klamm_protocol::messages::fetch_request::ReplicaState;
 
+use super::doubts;
 use crate::broker::Broker;
 use crate::environment::Place;
 use crate::limits::{KNOCKS_EACH_WAY_MAX, UNREACHABLE_UNCONFIRMED_MS};
@@ -23,8 +25,8 @@ use crate::peers::Peers;
 pub(super) struct Contact {
     /// A pool of its own: a connection is served by the thread that opened it.
     peers: Arc<Peers>,
-    /// Each knock holds its broker's value until it is over.
-    knocking: BTreeMap<i32, Arc<()>>,
+    /// Each knock holds its broker's value until it is over. The value says whether the last one was answered.
+    knocking: BTreeMap<i32, Arc<AtomicBool>>,
     has_answer: Arc<AtomicBool>,
     has_owing_answer: Arc<AtomicBool>,
     knocked_ms: i64,
@@ -76,7 +78,7 @@ impl Contact {
     }
 
     /// `threads_waited_ms` says how far the threads that would read requests are behind.
-    pub(super) fn tick(&mut self, broker: &Broker, now_ms: i64, threads_waited_ms: i64) {
+    pub(super) fn tick(&mut self, broker: &Arc<Broker>, now_ms: i64, threads_waited_ms: i64) {
         let (config, condition) = (broker.config(), broker.condition());
         if !broker.roles().broker || !config.klamm_cut_off_detection_enable {
             return;
@@ -106,7 +108,7 @@ impl Contact {
         condition.set_isolated(is_silent && !self.knocking.is_empty());
     }
 
-    fn knock(&mut self, broker: &Broker, timeout: Duration) {
+    fn knock(&mut self, broker: &Arc<Broker>, timeout: Duration) {
         let image = broker.image();
         let neighbours = neighbours(image.cluster.brokers().map(AsRef::as_ref), broker.node_id());
         self.knocking.retain(|id, _| neighbours.iter().any(|it| it.id == *id));
@@ -122,8 +124,20 @@ impl Contact {
             let has_owing_answer = is_owing(broker, neighbour.id).then(|| self.has_owing_answer.clone());
             let replica_state = ReplicaState { replica_id: broker.node_id(), replica_epoch: broker.epoch() };
             let request = FetchRequest { replica_state, session_epoch: -1, ..FetchRequest::default() };
+            let (knocker, neighbour_id) = (broker.clone(), neighbour.id);
             broker.environment().spawn(Place::Watch, move || async move {
-                if peers.call(&endpoint.host, endpoint.port, &request, timeout).await.is_ok() {
+                let mut call = pin!(peers.call(&endpoint.host, endpoint.port, &request, timeout));
+                let prompt = tokio::time::timeout(timeout / 3, &mut call).await.ok();
+                // One doubt for each silence, or a broker that only this one cannot reach would be doubted for ever.
+                if !matches!(prompt, Some(Ok(_))) && running.swap(false, Relaxed) {
+                    doubts::begin(&knocker, neighbour_id);
+                }
+                let is_answered = match prompt {
+                    Some(answer) => answer.is_ok(),
+                    None => call.await.is_ok(),
+                };
+                if is_answered {
+                    running.store(true, Relaxed);
                     has_answer.store(true, Relaxed);
                     if let Some(has_owing_answer) = has_owing_answer {
                         has_owing_answer.store(true, Relaxed);

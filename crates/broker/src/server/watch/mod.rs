@@ -8,6 +8,7 @@
 
 mod contact;
 mod disks;
+mod doubts;
 mod hand_over;
 mod pulse;
 
@@ -27,9 +28,10 @@ use crate::limits::{WATCH_ALONE_MS, WATCH_MS};
 
 /// Starts the watch of a node that has joined its cluster.
 pub(super) fn start(broker: &Arc<Broker>, metadata_dir: Arc<LogDirectory>) {
-    let (watching, handing_over) = (broker.clone(), broker.clone());
+    let (watching, handing_over, doubting) = (broker.clone(), broker.clone(), broker.clone());
     broker.environment().spawn(Place::Watch, move || run(watching, metadata_dir));
     broker.environment().spawn(Place::Watch, move || hand_over::run(handing_over));
+    broker.environment().spawn(Place::Watch, move || doubts::follow_controller(doubting));
 }
 
 async fn run(broker: Arc<Broker>, metadata_dir: Arc<LogDirectory>) {

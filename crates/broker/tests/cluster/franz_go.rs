@@ -1,0 +1,105 @@
+//! franz-go asks for metadata once in five seconds, so it gets no answer that is about to be outdated.
+
+use std::io::{ErrorKind, Read};
+use std::net::TcpStream;
+
+use klamm_protocol::ErrorCode;
+use klamm_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
+use klamm_protocol::messages::metadata_request::MetadataRequestTopic;
+use klamm_protocol::messages::{ApiVersionsRequest, CreateTopicsRequest, MetadataRequest};
+
+use crate::cluster::nodes::{Cluster, PATIENCE, Role, eventually, receive, send};
+
+const LONG_SESSION: &str = "broker.session.timeout.ms=600000";
+
+/// Returns a connection on which a client library has asked for the metadata of these topics.
+fn asking(cluster: &Cluster, id: i32, software: &'static str, topics: &[&'static str]) -> TcpStream {
+    let mut stream = TcpStream::connect(cluster.address(id, 9092)).unwrap();
+    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_nodelay(true).unwrap();
+    let hello = ApiVersionsRequest {
+        client_software_name: software.into(),
+        client_software_version: "1".into(),
+        ..Default::default()
+    };
+    send(&mut stream, &hello, 3);
+    receive::<ApiVersionsRequest<'_>>(&mut stream, 3);
+    let topic =
+        |name: &&'static str| MetadataRequestTopic { name: Some((*name).into()), ..Default::default() };
+    let topics = Some(topics.iter().map(topic).collect());
+    send(
+        &mut stream,
+        &MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() },
+        12,
+    );
+    stream
+}
+
+/// Whether the answer is still missing after a later connection was served, by the node's only worker.
+fn is_held(cluster: &Cluster, id: i32, software: &'static str, topics: &[&'static str]) -> bool {
+    let stream = asking(cluster, id, software, topics);
+    receive::<MetadataRequest<'_>>(&mut asking(cluster, id, "other", &[]), 12);
+    stream.set_nonblocking(true).unwrap();
+    stream.peek(&mut [0]).is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
+}
+
+fn create_topic_on(cluster: &Cluster, name: &'static str, broker_id: i32) {
+    let topic = CreatableTopic {
+        name: name.into(),
+        num_partitions: -1,
+        replication_factor: -1,
+        assignments: vec![CreatableReplicaAssignment { partition_index: 0, broker_ids: vec![broker_id] }],
+        ..Default::default()
+    };
+    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, ..Default::default() };
+    eventually("the topic is made", || {
+        let code = cluster.ask(broker_id, &request, 7).topics[0].error_code;
+        matches!(code, ErrorCode::NONE | ErrorCode::TOPIC_ALREADY_EXISTS)
+    });
+}
+
+#[test]
+fn metadata_that_names_an_unreachable_leader_waits_for_franz_go_alone() {
+    let settings = [LONG_SESSION, "klamm.cut.off.timeout.ms=600000"];
+    let mut cluster = Cluster::started_with(&[Role::Both; 3], &settings);
+    create_topic_on(&cluster, "t1", 1);
+    create_topic_on(&cluster, "t2", 2);
+    create_topic_on(&cluster, "t3", 3);
+    eventually("all know the topics", || (1..=3).all(|id| cluster.metadata(id).topics.len() == 3));
+    let mut lost = -1;
+    eventually("all know the controller", || {
+        lost = cluster.active_controller(1);
+        lost > 0 && (2..=3).all(|id| cluster.active_controller(id) == lost)
+    });
+    let asked = lost % 3 + 1;
+    let [lost_topic, other_topic] = [lost, asked].map(|id| ["t1", "t2", "t3"][id as usize - 1]);
+
+    cluster.make_unreachable(lost);
+    cluster.kill(lost);
+    eventually("the answer waits", || is_held(&cluster, asked, "kgo", &[lost_topic]));
+    eventually("others do not", || {
+        !is_held(&cluster, asked, "apache-kafka-java", &[lost_topic])
+            && !is_held(&cluster, asked, "kgo", &[other_topic])
+            && !is_held(&cluster, asked, "kgo", &[])
+    });
+}
+
+#[test]
+fn a_broker_that_is_cut_off_resets_the_connection_of_franz_go_and_answers_others() {
+    let mut cluster = Cluster::started_with(&[Role::Broker, Role::Broker, Role::Controller], &[LONG_SESSION]);
+    create_topic_on(&cluster, "t", 1);
+    eventually("1 knows of 2", || cluster.alive(1) == [1, 2]);
+    let mut waiting = asking(&cluster, 1, "other", &[]);
+    receive::<MetadataRequest<'_>>(&mut waiting, 12);
+    cluster.kill(3);
+    cluster.make_unreachable(2);
+    cluster.kill(2);
+    assert_eq!(waiting.read(&mut [0]).unwrap(), 0, "it sends its clients away");
+
+    let refused = asking(&cluster, 1, "kgo", &["t"]).read(&mut [0]);
+    assert_eq!(refused.unwrap_err().kind(), ErrorKind::ConnectionReset);
+    for (software, topics) in [("kgo", &[][..]), ("apache-kafka-java", &["t"])] {
+        let answer = receive::<MetadataRequest<'_>>(&mut asking(&cluster, 1, software, topics), 12);
+        assert_eq!((answer.brokers.len(), answer.topics.len()), (1, topics.len()));
+    }
+}
