@@ -4,6 +4,7 @@
 //! everything with every heartbeat would cost too much, so [`ClusterView::changes`] counts the images that
 //! could matter at all.
 
+use std::cell::RefCell;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
@@ -20,6 +21,9 @@ const TOPIC_HASH_MAGIC: u8 = 0;
 #[derive(Debug, Default)]
 pub(crate) struct ClusterView {
     pub(crate) read_overrides: Option<ReadOverrides>,
+    /// The group that was asked for last in this image, with its overrides. One heartbeat asks several times,
+    /// and reading them parses every setting of a group.
+    last_overrides: RefCell<Option<(Box<str>, GroupOverrides)>>,
     image: Arc<MetadataImage>,
     changes: u64,
     new_topics_offset: i64,
@@ -31,6 +35,7 @@ impl ClusterView {
     /// Replaces the image by `image`; `delta` lies between the two.
     pub(crate) fn follow(&mut self, image: Arc<MetadataImage>, delta: &MetadataDelta) {
         let old = std::mem::replace(&mut self.image, image);
+        self.last_overrides.take();
         let has_new_topics = !delta.created_topics.is_empty();
         if has_new_topics {
             self.new_topics_offset = self.offset();
@@ -90,7 +95,10 @@ impl ClusterView {
 
     /// What an operator set for a group.
     pub(crate) fn overrides(&self, group_id: &str) -> GroupOverrides {
-        self.read_overrides.map(|read| read(&self.image, group_id)).unwrap_or_default()
+        let Some(read) = self.read_overrides else { return GroupOverrides::default() };
+        let mut last = self.last_overrides.borrow_mut();
+        last.take_if(|(last_id, _)| **last_id != *group_id);
+        last.get_or_insert_with(|| (group_id.into(), read(&self.image, group_id))).1.clone()
     }
 
     /// The hash over those of `names` that exist, as Kafka keeps it in the records of a group. The names have
@@ -190,6 +198,20 @@ mod tests {
         assert_eq!(cluster.hash_of(["golden"].into_iter()), 5_397_448_512_461_700_068);
         assert_eq!(cluster.hash_of(["golden", "missing", "second"].into_iter()), -8_977_374_721_481_158_479);
         assert_eq!(cluster.hash_of(["missing"].into_iter()), 0);
+    }
+
+    #[test]
+    fn overrides_are_those_of_the_group_in_the_present_image() {
+        let read: ReadOverrides = |image, group_id| GroupOverrides {
+            consumer_session_timeout_ms: image.topics.by_name(group_id).map(|it| it.partition_count() as i32),
+            ..GroupOverrides::default()
+        };
+        let mut cluster = ClusterView { read_overrides: Some(read), ..ClusterView::default() };
+        assert_eq!(cluster.overrides("golden"), GroupOverrides::default());
+        let (image, delta) = golden_image();
+        cluster.follow(Arc::new(image), &delta);
+        let found = ["golden", "golden", "second", "golden"].map(|id| cluster.overrides(id));
+        assert_eq!(found.map(|own| own.consumer_session_timeout_ms), [2, 2, 1, 2].map(Some));
     }
 
     #[test]

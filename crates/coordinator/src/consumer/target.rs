@@ -31,7 +31,8 @@ impl Draft<'_> {
         let subscribers = self.subscribers(surroundings.cluster);
         let assigned = self.assignor(surroundings).assign(&subscribers);
         for (member, partitions) in subscribers.members.iter().zip(assigned) {
-            let is_new = !self.state.targets.contains_key(&member.id);
+            // A member without a target counts as having an empty one, so most members need no look-up.
+            let is_new = member.assigned.is_empty() && !self.state.targets.contains_key(&member.id);
             if is_new || *member.assigned != partitions {
                 self.write(record::target(self.group_id, &member.id, &partitions));
             }
@@ -50,20 +51,24 @@ impl Draft<'_> {
     }
 
     fn subscribers(&self, cluster: &ClusterView) -> Subscribers {
+        let find = |member: &Member| self.state.subscribed_ids(member, cluster);
+        let is_uniform = self.state.subscriptions.is_uniform();
+        // In a uniform group one member's topics stand for all, and no subscriptions are compared.
+        let common = self.state.members.values().next().filter(|_| is_uniform).map(|it| Arc::new(find(it)));
         let mut subscribed = SubscribedTopics::default();
         let members = self.state.members.values().map(|member| Subscriber {
             id: Arc::clone(&member.id),
             instance_id: member.subscription.instance_id.clone(),
-            topics: subscribed.of(member, |member| self.state.subscribed_ids(member, cluster)),
+            topics: common.clone().unwrap_or_else(|| subscribed.of(member, find)),
             assigned: self.state.target(&member.id),
         });
         let members: Vec<Subscriber> = members.collect();
-        let topics: BTreeSet<Uuid> =
-            members.iter().flat_map(|member| member.topics.iter().copied()).collect();
+        let distinct = common.iter().chain(subscribed.0.values());
+        let topics: BTreeSet<Uuid> = distinct.flat_map(|topics| topics.iter().copied()).collect();
         let count = |id| cluster.topic_by_id(id).map_or(0, |topic| topic.partition_count() as i32);
         Subscribers {
             partition_counts: topics.into_iter().map(|id| (id, count(id))).collect(),
-            is_uniform: self.state.subscriptions.is_uniform(),
+            is_uniform,
             members,
         }
     }
