@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use clap::{Parser, Subcommand};
 
+use crate::counts::Counts;
 use crate::failure::{Failure, Result};
+use crate::headline::Headline;
 use crate::rounds::Plan;
 use crate::scenario::{self, Scale, Scenario};
 use crate::target::Target;
@@ -21,7 +23,7 @@ const ROUNDS_QUICK: u32 = 3;
 #[command(name = "klamm-bench", args_conflicts_with_subcommands = true)]
 pub(crate) struct Arguments {
     #[command(subcommand)]
-    pub(crate) floor: Option<Floor>,
+    pub(crate) mode: Option<Mode>,
 
     /// What to measure: names, or beginnings of names; all if none is given
     #[arg(value_name = "SCENARIO")]
@@ -78,15 +80,25 @@ pub(crate) struct Arguments {
     pub(crate) list: bool,
 }
 
-/// The floors, which run in processes of their own.
+/// The sets with a command of their own, and the floors, which run in processes of their own.
 #[derive(Subcommand, Debug)]
-pub(crate) enum Floor {
+pub(crate) enum Mode {
+    Headline(Headline),
+    Counts(Counts),
     /// Frames, checksums, appends
     #[command(hide = true)]
-    NullBroker { address: SocketAddr, data: PathBuf, expired: Option<Expired>, reader: Option<SocketAddr> },
+    NullBroker {
+        address: SocketAddr,
+        data: PathBuf,
+        expired: Option<Expired>,
+        reader: Option<SocketAddr>,
+    },
     /// Canned heads and the contents of a file
     #[command(hide = true)]
-    SendfileLoop { address: SocketAddr, file: PathBuf },
+    SendfileLoop {
+        address: SocketAddr,
+        file: PathBuf,
+    },
     /// The load of the client scenarios, on klamm-client
     #[command(hide = true)]
     ClientLoad(scenario::ClientLoad),

@@ -53,7 +53,7 @@ impl fmt::Display for Machine {
 }
 
 /// The first line of what a program says; empty if it cannot be run.
-fn said(program: &str, arguments: &[&str]) -> String {
+pub(crate) fn said(program: &str, arguments: &[&str]) -> String {
     let output = Command::new(program).args(arguments).output().map(|output| output.stdout);
     String::from_utf8_lossy(&output.unwrap_or_default()).lines().next().unwrap_or_default().to_owned()
 }

@@ -1,8 +1,8 @@
 //! `klamm-bench`: the same load on Klamm, on Apache Kafka and on the bare machine, in turn.
 //!
 //! Nothing here is part of the product, and nothing depends on it. What holds for every figure:
-//! - All targets get the same bytes from the same driver in the same run; rounds are interleaved, and the
-//!   figure is the median of its rounds.
+//! - All targets get the same bytes from the same driver in the same run, and the figure is the median of
+//!   its rounds. Rounds are interleaved, except in the headline set, where one cluster runs at a time.
 //! - CPU is the user and system time of the target's own process, as the kernel accounts it.
 //! - Batches are prepared before the clock runs, so that the driver does little; where it was busy
 //!   nonetheless, the figure is marked.
@@ -10,7 +10,9 @@
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a program that prints what it measured")]
 
 mod arguments;
+mod counts;
 mod failure;
+mod headline;
 mod load;
 mod machine;
 mod process;
@@ -27,7 +29,7 @@ use std::process::ExitCode;
 
 use clap::Parser;
 
-use crate::arguments::{Arguments, Floor};
+use crate::arguments::{Arguments, Mode};
 use crate::failure::{Failure, Result};
 use crate::machine::Machine;
 use crate::results::Results;
@@ -44,12 +46,14 @@ fn main() -> ExitCode {
 }
 
 fn run(arguments: &Arguments) -> Result<()> {
-    match &arguments.floor {
-        Some(Floor::NullBroker { address, data, expired, reader }) => {
+    match &arguments.mode {
+        Some(Mode::NullBroker { address, data, expired, reader }) => {
             target::null::serve(*address, data, *expired, *reader)
         }
-        Some(Floor::SendfileLoop { address, file }) => target::sendfile::serve(*address, file),
-        Some(Floor::ClientLoad(load)) => load.run(),
+        Some(Mode::SendfileLoop { address, file }) => target::sendfile::serve(*address, file),
+        Some(Mode::ClientLoad(load)) => load.run(),
+        Some(Mode::Headline(headline)) => headline.run(),
+        Some(Mode::Counts(counts)) => counts.run(),
         None if arguments.list => {
             scenario::all().iter().for_each(|scenario| println!("{:<24}{}", scenario.name, scenario.about));
             Ok(())

@@ -2,19 +2,38 @@
 
 use std::fs;
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, setrlimit};
 
 use crate::failure::{Failure, Result};
 
 /// User and system time of the process since its start, in seconds. The kernel counts in ticks, mostly of 10
 /// ms.
 pub(crate) fn cpu_seconds(pid: u32) -> Result<f64> {
-    let stat = read(&format!("/proc/{pid}/stat"))?;
+    seconds_in(&read(&format!("/proc/{pid}/stat"))?)
+}
+
+/// The part of [`cpu_seconds`] that a JVM's compiler threads have used.
+pub(crate) fn compiler_seconds(pid: u32) -> Result<f64> {
+    thread_stats(pid).filter(|stat| stat.contains(" CompilerThre")).map(|stat| seconds_in(&stat)).sum()
+}
+
+/// Whether no thread of the process runs, is ready to run or waits for the disk.
+pub(crate) fn is_asleep(pid: u32) -> bool {
+    thread_stats(pid).all(|stat| !stat.contains(") R ") && !stat.contains(") D "))
+}
+
+fn thread_stats(pid: u32) -> impl Iterator<Item = String> {
+    let threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+    // A thread may end while the others are read.
+    threads.filter_map(|thread| fs::read_to_string(thread.path().join("stat")).ok())
+}
+
+fn seconds_in(stat: &str) -> Result<f64> {
     // The name, in parentheses, may hold anything; what follows it is numbers.
     let after_name = stat.rsplit(')').next().unwrap_or_default();
     let fields: Vec<&str> = after_name.split_whitespace().collect();
     let ticks: Option<u64> = [11, 12].iter().map(|at| fields.get(*at)?.parse::<u64>().ok()).sum();
-    let ticks = ticks.ok_or_else(|| Failure::Other(format!("/proc/{pid}/stat: {stat}")))?;
+    let ticks = ticks.ok_or_else(|| Failure::Other(format!("no times in {stat}")))?;
     Ok(ticks as f64 / rustix::param::clock_ticks_per_second() as f64)
 }
 
@@ -30,6 +49,14 @@ pub(crate) fn resident_mib(pid: u32) -> Result<f64> {
 pub(crate) fn raise_descriptor_limit() -> Result<()> {
     let maximum = getrlimit(Resource::Nofile).maximum;
     Ok(setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).map_err(std::io::Error::from)?)
+}
+
+/// Sends SIGKILL to a child that has not been waited for.
+pub(crate) fn kill(pid: u32) {
+    if let Some(pid) = Pid::from_raw(pid as i32) {
+        // It may have ended already.
+        let _ = kill_process(pid, Signal::KILL);
+    }
 }
 
 fn read(path: &str) -> Result<String> {

@@ -49,10 +49,9 @@ impl Row {
     }
 
     /// Notes a target's values; without any there is nothing to note.
-    pub(crate) fn set(&mut self, target: Target, mut values: Vec<f64>, is_driver_bound: bool) {
-        if !values.is_empty() {
-            values.sort_by(f64::total_cmp);
-            self.series.insert(target, Series { values, is_driver_bound });
+    pub(crate) fn set(&mut self, target: Target, values: Vec<f64>, is_driver_bound: bool) {
+        if let Some(series) = Series::new(values) {
+            self.series.insert(target, Series { is_driver_bound, ..series });
         }
     }
 
@@ -103,6 +102,12 @@ impl Row {
 }
 
 impl Series {
+    /// `None` if there are no values.
+    pub(crate) fn new(mut values: Vec<f64>) -> Option<Self> {
+        values.sort_by(f64::total_cmp);
+        (!values.is_empty()).then_some(Self { values, is_driver_bound: false })
+    }
+
     pub(crate) fn median(&self) -> f64 {
         let middle = self.values.len() / 2;
         match self.values.len() % 2 {

@@ -92,7 +92,7 @@ fn cells(row: &Row, is_first: bool) -> [String; 7] {
     ]
 }
 
-fn series_cell(series: &Series) -> String {
+pub(crate) fn series_cell(series: &Series) -> String {
     let mark = if series.is_driver_bound { "*" } else { "" };
     match series.spread() {
         (low, high) if low == high => format!("{}{mark}", figure(low)),
@@ -113,7 +113,7 @@ fn verdict(value: f64, goal: Goal) -> String {
 }
 
 /// About three significant digits; thousands set apart.
-fn figure(value: f64) -> String {
+pub(crate) fn figure(value: f64) -> String {
     match value.abs() {
         size if size < 0.1 => format!("{value:.4}"),
         size if size < 10.0 => format!("{value:.2}"),
@@ -122,7 +122,7 @@ fn figure(value: f64) -> String {
     }
 }
 
-fn thousands(value: i64) -> String {
+pub(crate) fn thousands(value: i64) -> String {
     match value {
         0..1000 => value.to_string(),
         _ => format!("{},{:03}", thousands(value / 1000), value % 1000),

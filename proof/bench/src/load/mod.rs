@@ -2,6 +2,7 @@
 //! does.
 
 mod closed_loop;
+pub(crate) mod everyday;
 mod open_loop;
 mod probe;
 mod producers;

@@ -1,114 +1,115 @@
-//! The cost and the latency of an ordinary load on three nodes, with real clients.
+//! The cost and the latency of an ordinary load on three nodes, with real clients, and its variants.
 
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use klamm_peers::everyday::Load;
+use klamm_peers::everyday::Clients;
 
 use super::Goal::AtMost;
 use super::{Figures, Metric, Scenario, Stage};
 use crate::failure::{Failure, Result};
-use crate::process::{cpu_seconds, resident_mib};
+use crate::load::everyday::{Everyday, LONE_RATE, PARTITIONS, RATE, SETTINGS, is_warm, warm_up};
 use crate::target::{Cluster, Target};
-use crate::wire::Topic;
 
-/// Records a second, and partitions. The first is the headline.
-const LOADS: [(u32, i32); 3] = [(2_000, 96), (500, 6), (500, 960)];
-/// A target is warm when a window's cost is at least this share of the lowest before it.
-const WARM_SHARE: f64 = 0.97;
-/// A JVM's cost falls in steps, so in its first turn it has to be level for this many windows in a row.
-const FIRST_LEVEL_WINDOWS: u32 = 3;
-const WARM_WINDOWS_MAX: u32 = 60;
+const WARM_UP_MAX: Duration = Duration::from_secs(600);
+
+#[derive(Clone, Copy)]
+struct Variant {
+    name: &'static str,
+    about: &'static str,
+    per_second: u32,
+    partitions: i32,
+    clients: Clients,
+    topic_settings: &'static [(&'static str, &'static str)],
+    has_tls: bool,
+}
+
+const PLAIN: Variant = Variant {
+    name: "2000-into-96",
+    about: "2,000 keyed records/s of 1,000 bytes from 20 franz-go producers into 96 partitions of three \
+            replicas, read by two groups; timed from when each was due until a group has it",
+    per_second: RATE,
+    partitions: PARTITIONS,
+    clients: Clients::Plain,
+    topic_settings: &[],
+    has_tls: false,
+};
+
+const fn slow(name: &'static str, partitions: i32) -> Variant {
+    Variant { name, about: "the same at 500 records/s", per_second: 500, partitions, ..PLAIN }
+}
+
+const fn with(name: &'static str, clients: Clients, about: &'static str) -> Variant {
+    Variant { name, about, clients, ..PLAIN }
+}
+
+const VARIANTS: [Variant; 10] = [
+    PLAIN,
+    slow("500-into-6", 6),
+    slow("500-into-960", 960),
+    Variant {
+        per_second: LONE_RATE,
+        ..with("lone", Clients::Lone, "20 records/s from one producer without a linger, timed from sending")
+    },
+    with("transactions", Clients::Transactions, "the everyday load in transactions of 100 ms"),
+    with("shares", Clients::Shares, "the everyday load, read by share groups"),
+    with("java", Clients::Java, "the everyday load with Java's clients"),
+    with("librdkafka", Clients::Librdkafka, "the everyday load with librdkafka, driven from Python"),
+    Variant {
+        topic_settings: &[("flush.messages", "1")],
+        ..with("flush", Clients::Plain, "the everyday load with flush.messages=1")
+    },
+    Variant { has_tls: true, ..with("tls", Clients::Plain, "the everyday load with TLS, between nodes too") },
+];
 
 pub(super) fn scenarios() -> Vec<Scenario> {
-    let scenario = |(per_second, partitions)| {
-        let aimed = |name, goal| match (per_second, partitions) == LOADS[0] {
+    let scenario = |variant: Variant| {
+        let aimed = |name, goal| match variant.name == PLAIN.name {
             true => Metric::new(name).against_kafka(AtMost(goal)),
             false => Metric::new(name),
         };
         Scenario {
-            name: format!("everyday-{per_second}-into-{partitions}"),
-            about: format!(
-                "{per_second} keyed records/s of 1,000 bytes from 20 franz-go producers into {partitions} partitions of three \
-                 replicas, read by two groups; timed from when each was due until a group has it"
-            ),
+            name: format!("everyday-{}", variant.name),
+            about: variant.about.to_owned(),
             floor: None,
             is_quick: false,
             metrics: vec![
                 aimed("cores", 0.2),
+                Metric::new("clients' cores"),
                 Metric::new("MiB"),
                 Metric::new("p50 ms"),
                 aimed("p99 ms", 0.1),
             ],
             rounds_max: u32::MAX,
-            run: Box::new(move |stage| {
-                let cluster = stage.cluster()?;
-                stage.with_replicated_topic(&mut cluster.borrow_mut(), partitions, |cluster, topic| {
-                    run(stage, cluster, topic, per_second)
-                })
-            }),
+            run: Box::new(move |stage| run(stage, variant)),
         }
     };
-    LOADS.map(scenario).into()
+    VARIANTS.map(scenario).into()
 }
 
-fn run(stage: &Stage<'_>, cluster: &Cluster, topic: &Topic, per_second: u32) -> Result<Figures> {
-    let servers: Vec<String> = cluster.addresses().iter().map(ToString::to_string).collect();
-    let mut load = Load::start(&servers.join(","), &topic.name, per_second)?;
-    let (pids, window) = (cluster.pids(), stage.scale.counted);
-    // The clients connect to the leaders in this time.
-    thread::sleep(window);
-    let level_windows = if stage.is_first && stage.target == Target::Kafka { FIRST_LEVEL_WINDOWS } else { 0 };
-    warm_up(level_windows, || cores(&pids, 2 * window))?;
-    load.latencies()?;
-    let cores = cores(&pids, 2 * window)?;
-    let [median, p99] = load.latencies()?;
-    let mib = pids.iter().map(|pid| resident_mib(*pid)).sum::<Result<f64>>()?;
-    load.finish()?;
-    if median.is_nan() {
-        return Err(Failure::Other("no record arrived while they were counted".to_owned()));
-    }
-    topic.check_in_sync(cluster.nodes()[0].address(), cluster.nodes().len())?;
-    Ok(Figures::new([cores, mib, median, p99]))
-}
-
-/// Measures windows until the cost has not fallen in so many of them in a row.
-fn warm_up(level_windows: u32, mut cost: impl FnMut() -> Result<f64>) -> Result<()> {
-    let (mut lowest, mut level) = (f64::INFINITY, 0);
-    for _ in 0..WARM_WINDOWS_MAX {
-        if level == level_windows {
-            return Ok(());
+fn run(stage: &Stage<'_>, variant: Variant) -> Result<Figures> {
+    let kind = if variant.has_tls { "everyday with TLS" } else { "everyday" };
+    let cluster = stage.cluster_of_kind(kind, || {
+        let mut cluster = Cluster::create(stage.launcher, stage.target, &SETTINGS)?;
+        if variant.has_tls {
+            cluster.add_tls(stage.launcher)?;
         }
-        let cost = cost()?;
-        level = if cost >= lowest * WARM_SHARE { level + 1 } else { 0 };
-        lowest = lowest.min(cost);
-    }
-    Err(Failure::Other(format!("the cost still falls after {WARM_WINDOWS_MAX} windows")))
-}
-
-/// Waits, and returns the cores that the processes have used meanwhile.
-fn cores(pids: &[u32], window: Duration) -> Result<f64> {
-    let used = || pids.iter().map(|pid| cpu_seconds(*pid)).sum::<Result<f64>>();
-    let (began, before) = (Instant::now(), used()?);
-    thread::sleep(window);
-    Ok((used()? - before) / began.elapsed().as_secs_f64())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_warm_up_outlasts_a_pause_in_the_fall_of_the_cost() {
-        let mut costs = [2.0, 1.5, 1.5, 1.5, 1.0, 1.0, 1.1, 0.99, 7.0].into_iter();
-        warm_up(3, || Ok(costs.next().expect("it ends earlier"))).expect("it gets warm");
-        assert_eq!(costs.next(), Some(7.0));
-
-        let mut cost = 1.0;
-        let falling = || {
-            cost *= 0.9;
-            Ok(cost)
-        };
-        assert!(warm_up(3, falling).is_err());
-    }
+        Ok(cluster)
+    })?;
+    let window = 2 * stage.scale.counted;
+    let (mut cluster, settings) = (cluster.borrow_mut(), variant.topic_settings);
+    stage.with_replicated_topic(&mut cluster, variant.partitions, settings, |cluster, topic| {
+        let mut load = Everyday::start(cluster, topic, variant.clients)?;
+        // The clients connect in this round. Java's are compiled, and share groups spread their partitions.
+        let is_slow = matches!(variant.clients, Clients::Java | Clients::Shares);
+        load.round(variant.per_second, if is_slow { 3 * window } else { window })?;
+        if stage.is_first && stage.target == Target::Kafka {
+            // A lone record's path would not be compiled at its own rate.
+            let windows = warm_up(WARM_UP_MAX, || load.round(RATE, window))?;
+            if !is_warm(&windows) {
+                return Err(Failure::Other(format!("the cost still falls after {WARM_UP_MAX:?}")));
+            }
+        }
+        let round = load.round(variant.per_second, window)?;
+        Ok(Figures::new([round.cores, round.client_cores, round.mib, round.p50_ms, round.p99_ms]))
+    })
 }

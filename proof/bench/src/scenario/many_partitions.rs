@@ -119,7 +119,7 @@ fn fill(
         pids.iter().map(|pid| Ok(of(*pid)? / pids.len() as f64)).sum::<Result<f64>>()
     };
     let begin = Instant::now();
-    let create = |n| Topic::create_replicated(nodes, &format!("bench-{n}"), TOPIC_PARTITIONS);
+    let create = |n| Topic::create_replicated(nodes, &format!("bench-{n}"), TOPIC_PARTITIONS, &[]);
     let topics = (0..count).map(create).collect::<Result<Vec<_>>>()?;
     let created = begin.elapsed().as_secs_f64();
     let written = seconds(|| topics.iter().try_for_each(|topic| write_all(nodes, topic)))?;
@@ -130,7 +130,8 @@ fn fill(
     let idle = (mean(cpu_seconds)? - before) / IDLE_TIME.as_secs_f64() * 100.0;
     let (mut connection, led) = (Connection::open(nodes[0])?, led_by(nodes, 0, &topics[0])?);
     let record = median_ms(|n| write(&mut connection, &topics[0], &led[n..=n]))?;
-    let topic = median_ms(|n| write_all(nodes, &Topic::create_replicated(nodes, &format!("small-{n}"), 1)?))?;
+    let topic =
+        median_ms(|n| write_all(nodes, &Topic::create_replicated(nodes, &format!("small-{n}"), 1, &[])?))?;
     let memory = mean(resident_mib)? * 1024.0 / partitions;
     Ok((topics, vec![partitions, created, written, idle, record, topic, memory]))
 }

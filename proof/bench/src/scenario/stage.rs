@@ -1,10 +1,8 @@
 //! Where a scenario runs: its target, how long, and nodes and topics to run on.
 
 use std::cell::{Cell, RefCell};
-use std::path::Path;
 use std::rc::Rc;
-use std::time::{Duration, Instant};
-use std::{fs, thread};
+use std::time::Duration;
 
 use klamm_protocol::Uuid;
 
@@ -14,9 +12,6 @@ use crate::target::{Cluster, Launcher, Node, Target};
 use crate::wire::Topic;
 
 use super::warm::Shared;
-
-const GONE_TIME_MAX: Duration = Duration::from_secs(15);
-const LOOK: Duration = Duration::from_millis(20);
 
 /// How much of everything.
 #[derive(Debug, Clone)]
@@ -114,8 +109,17 @@ impl Stage<'_> {
 
     /// The cluster that runs through all scenarios.
     pub(crate) fn cluster(&self) -> Result<Rc<RefCell<Cluster>>> {
-        self.shared.cluster(self.target, || {
-            let mut cluster = Cluster::create(self.launcher, self.target, &[])?;
+        self.cluster_of_kind("usual", || Cluster::create(self.launcher, self.target, &[]))
+    }
+
+    /// The cluster that runs through the scenarios that ask for this kind.
+    pub(crate) fn cluster_of_kind(
+        &self,
+        kind: &'static str,
+        create: impl FnOnce() -> Result<Cluster>,
+    ) -> Result<Rc<RefCell<Cluster>>> {
+        self.shared.cluster(self.target, kind, || {
+            let mut cluster = create()?;
             cluster.start(self.launcher)?;
             Ok(cluster)
         })
@@ -149,7 +153,7 @@ impl Stage<'_> {
         let topic = Topic::create(node.address(), &name, partitions, configs)?;
         let done = run(&topic);
         topic.delete(node.address())?;
-        wait_until_gone(&node.data(), &topic);
+        node.wait_until_gone(&topic);
         done
     }
 
@@ -158,14 +162,14 @@ impl Stage<'_> {
         &self,
         cluster: &mut Cluster,
         partitions: i32,
+        configs: &[(&str, &str)],
         run: impl FnOnce(&mut Cluster, &Topic) -> Result<T>,
     ) -> Result<T> {
         self.topics.set(self.topics.get() + 1);
         let name = format!("bench-{}", self.topics.get());
-        let topic = Topic::create_replicated(&cluster.addresses(), &name, partitions)?;
+        let topic = Topic::create_replicated(&cluster.addresses(), &name, partitions, configs)?;
         let done = run(cluster, &topic)?;
-        topic.delete(cluster.nodes()[0].address())?;
-        cluster.nodes().iter().for_each(|node| wait_until_gone(&node.data(), &topic));
+        cluster.delete(&topic)?;
         Ok(done)
     }
 
@@ -178,18 +182,5 @@ impl Stage<'_> {
 
     pub(crate) fn counted(&self) -> Phase {
         Phase { time: self.scale.counted, bytes: self.scale.bytes_max }
-    }
-}
-
-/// Waits until the files of a deleted topic are deleted too, so that the next turn does not share the disk
-/// with them. A broker that takes longer than a while is not waited for.
-fn wait_until_gone(data: &Path, topic: &Topic) {
-    let is_there = || {
-        let names = fs::read_dir(data).into_iter().flatten().flatten().map(|entry| entry.file_name());
-        names.into_iter().any(|name| name.to_string_lossy().starts_with(&format!("{}-", topic.name)))
-    };
-    let begin = Instant::now();
-    while is_there() && begin.elapsed() < GONE_TIME_MAX {
-        thread::sleep(LOOK);
     }
 }

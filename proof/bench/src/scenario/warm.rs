@@ -1,6 +1,6 @@
 //! Nodes and clusters that several scenarios use, warm from one to the next.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -14,6 +14,8 @@ use crate::target::{Cluster, Node, Target};
 pub(crate) struct Shared {
     nodes: RefCell<BTreeMap<Target, Rc<Node>>>,
     clusters: RefCell<BTreeMap<Target, Rc<RefCell<Cluster>>>>,
+    /// The kind of the clusters; those of another kind end before one is made.
+    kind: Cell<&'static str>,
     leftovers: RefCell<Vec<TempDir>>,
 }
 
@@ -33,8 +35,12 @@ impl Shared {
     pub(super) fn cluster(
         &self,
         target: Target,
+        kind: &'static str,
         make: impl FnOnce() -> Result<Cluster>,
     ) -> Result<Rc<RefCell<Cluster>>> {
+        if self.kind.replace(kind) != kind {
+            self.clusters.borrow_mut().clear();
+        }
         self.nodes.borrow_mut().clear();
         if let Some(cluster) = self.clusters.borrow().get(&target) {
             return Ok(cluster.clone());

@@ -1,13 +1,14 @@
 //! Three nodes, each broker and controller, that are one cluster.
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 
 use tempfile::TempDir;
 
 use super::node::Places;
 use super::{Launcher, Node, Target};
 use crate::failure::Result;
-use crate::wire::wait_until_alive;
+use crate::wire::{Topic, wait_until_alive};
 
 /// Nodes of a cluster, and replicas of a partition.
 const NODES: usize = 3;
@@ -15,6 +16,7 @@ const NODES: usize = 3;
 /// A cluster. Its nodes are known by their place in it; a node's id is one more.
 pub(crate) struct Cluster {
     nodes: Vec<Node>,
+    certificates: Option<PathBuf>,
 }
 
 impl Cluster {
@@ -22,7 +24,27 @@ impl Cluster {
     pub(crate) fn create(launcher: &Launcher, target: Target, settings: &[(&str, &str)]) -> Result<Self> {
         let places = Places::free(NODES)?;
         let node = |index| Node::create(launcher, target, (&places, index), settings);
-        Ok(Self { nodes: (0..NODES).map(node).collect::<Result<Vec<_>>>()? })
+        Ok(Self { nodes: (0..NODES).map(node).collect::<Result<Vec<_>>>()?, certificates: None })
+    }
+
+    /// Gives each node a TLS listener before it starts. The nodes replicate over these too.
+    pub(crate) fn add_tls(&mut self, launcher: &Launcher) -> Result<()> {
+        let folder = self.certificates.insert(self.nodes[0].make_certificates(launcher)?);
+        self.nodes
+            .iter_mut()
+            .try_for_each(|node| node.add_tls_listener(folder, "inter.broker.listener.name=SSL\n"))
+    }
+
+    /// Returns the certificate that clients of the TLS listeners trust.
+    pub(crate) fn authority(&self) -> Option<PathBuf> {
+        self.certificates.as_ref().map(|folder| folder.join("ca.pem"))
+    }
+
+    /// Deletes a topic, and waits until its files are gone.
+    pub(crate) fn delete(&self, topic: &Topic) -> Result<()> {
+        topic.delete(self.nodes[0].address())?;
+        self.nodes.iter().for_each(|node| node.wait_until_gone(topic));
+        Ok(())
     }
 
     /// Runs all nodes, without waiting for them.

@@ -13,13 +13,15 @@ use crate::failure::{Failure, Result};
 
 /// The release that is compared with.
 pub(crate) const VERSION: &str = Jars::BROKER.version;
-const JVM: [&str; 6] = [
+const JVM: [&str; 7] = [
     "-Xms1g",
     "-Xmx1g",
     "-server",
     "-XX:+UseG1GC",
     "-XX:MaxGCPauseMillis=20",
     "-XX:InitiatingHeapOccupancyPercent=35",
+    // The time of a compiler's thread that has ended could not be read.
+    "-XX:-UseDynamicNumberOfCompilerThreads",
 ];
 
 /// The broker's command line.

@@ -10,7 +10,7 @@ pub(crate) mod sendfile;
 
 use std::fmt;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 pub(crate) use cluster::Cluster;
@@ -89,7 +89,8 @@ impl Launcher {
     /// Starts a new node whose loads go through a TLS listener.
     pub(crate) fn launch_with_tls(&self, target: Target) -> Result<Node> {
         let mut node = Node::create(self, target, (&Places::free(1)?, 0), &[])?;
-        node.add_tls_listener(self)?;
+        let certificates = node.make_certificates(self)?;
+        node.add_tls_listener(&certificates, "")?;
         node.start(self)?;
         Ok(node)
     }
@@ -98,8 +99,16 @@ impl Launcher {
 /// Klamm's binary: the one that was named, or one that is built from these sources.
 pub(crate) fn klamm_binary(arguments: &Arguments) -> Result<PathBuf> {
     match arguments.needs_build() {
-        true => klamm_peers::build_klamm().map_err(Failure::Other),
+        true => named_or_built(None),
         false => Ok(arguments.klamm.clone().unwrap_or_default()),
+    }
+}
+
+/// Returns the named binary, or builds Klamm from these sources.
+pub(crate) fn named_or_built(named: Option<&Path>) -> Result<PathBuf> {
+    match named {
+        Some(path) => path.canonicalize().map_err(Failure::doing(path.display().to_string())),
+        None => klamm_peers::build_klamm().map_err(Failure::Other),
     }
 }
 

@@ -1,10 +1,10 @@
 //! A process under test and the folder it lives in.
 
-use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
-use std::time::Duration;
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+use std::{fs, thread};
 
 use klamm_net::SecuritySettings;
 use klamm_net::tls::TlsConnector;
@@ -13,10 +13,12 @@ use tempfile::TempDir;
 
 use super::{Launcher, Target, kafka, klamm, null, sendfile};
 use crate::failure::{Failure, Result};
-use crate::wire::Endpoint;
+use crate::wire::{Endpoint, Topic};
 
 const START_TIME_MAX: Duration = Duration::from_secs(300);
 const STOP_TIME_MAX: Duration = Duration::from_secs(300);
+const GONE_TIME_MAX: Duration = Duration::from_secs(15);
+const LOOK: Duration = Duration::from_millis(20);
 
 /// A node: its folder, and its process while it runs. Dropping it ends the process and deletes the folder.
 pub(crate) struct Node {
@@ -28,6 +30,8 @@ pub(crate) struct Node {
     tls: Option<Endpoint>,
     /// Added to the command line.
     pub(super) arguments: Vec<String>,
+    /// Put before the command line.
+    runner: Vec<String>,
 }
 
 /// Where the nodes of a cluster listen, on free ports.
@@ -67,6 +71,7 @@ impl Node {
             address: places.0[index].broker,
             tls: None,
             arguments: Vec::new(),
+            runner: Vec::new(),
             process: None,
         };
         fs::create_dir_all(node.data()).map_err(Failure::doing("a folder"))?;
@@ -81,20 +86,31 @@ impl Node {
         Ok(node)
     }
 
-    /// Adds a TLS listener to the settings of a node that has not started yet.
-    pub(super) fn add_tls_listener(&mut self, launcher: &Launcher) -> Result<()> {
-        let (folder, address) = (self.folder.path(), Places::free(1)?.0[0].broker);
-        klamm::make_certificates(&launcher.klamm, folder)?;
+    /// Makes an authority and a certificate for the loopback address, and returns their folder.
+    pub(super) fn make_certificates(&self, launcher: &Launcher) -> Result<PathBuf> {
+        klamm::make_certificates(&launcher.klamm, self.folder.path())?;
+        Ok(self.folder.path().to_owned())
+    }
+
+    /// Adds a TLS listener with the certificates in a folder, and further lines, to the settings of a node that
+    /// has not started yet.
+    pub(super) fn add_tls_listener(&mut self, folder: &Path, lines: &str) -> Result<()> {
+        let address = Places::free(1)?.0[0].broker;
         let settings = fs::read_to_string(self.settings())?
             .replace("listeners=", &format!("listeners=SSL://{address},"))
             .replace("protocol.map=", "protocol.map=SSL:SSL,");
-        fs::write(self.settings(), settings + &fs::read_to_string(folder.join("node.properties"))?)?;
+        fs::write(self.settings(), settings + lines + &fs::read_to_string(folder.join("node.properties"))?)?;
         let mut client = SecuritySettings::default();
         client.set("ssl.truststore.location", &folder.join("ca.pem").to_string_lossy());
         client.set("ssl.cipher.suites", "TLS_AES_256_GCM_SHA384");
         let connector = TlsConnector::new(&client).map_err(|error| Failure::Other(error.to_string()))?;
         self.tls = Some(Endpoint { address, tls: Some(connector.config()) });
         Ok(())
+    }
+
+    /// Lets another program, with its options, run the node from its next start on.
+    pub(crate) fn run_under(&mut self, runner: Vec<String>) {
+        self.runner = runner;
     }
 
     /// Runs the process until it accepts connections.
@@ -124,6 +140,11 @@ impl Node {
             Target::Sendfile => sendfile::command(self.address, &self.records_file())?,
             Target::Librdkafka => return Err(Failure::Other("librdkafka is no broker".to_owned())),
         };
+        if let Some((runner, options)) = self.runner.split_first() {
+            let mut outer = Command::new(runner);
+            outer.args(options).arg(command.get_program()).args(command.get_args());
+            command = outer;
+        }
         let spawned = Process::spawn_logged(command.args(&self.arguments).stdin(Stdio::null()), &self.log());
         self.process = Some(spawned.map_err(Failure::doing(format!("starting {}", self.target)))?);
         Ok(())
@@ -156,6 +177,20 @@ impl Node {
         self.kill()?;
         let empty = TempDir::with_prefix("klamm-bench-").map_err(Failure::doing("a folder"))?;
         Ok(std::mem::replace(&mut self.folder, empty))
+    }
+
+    /// Waits until the files of a deleted topic are deleted too, so that the next turn does not share the disk
+    /// with them. A broker that takes longer than a while is not waited for.
+    pub(crate) fn wait_until_gone(&self, topic: &Topic) {
+        let is_there = || {
+            let names =
+                fs::read_dir(self.data()).into_iter().flatten().flatten().map(|entry| entry.file_name());
+            names.into_iter().any(|name| name.to_string_lossy().starts_with(&format!("{}-", topic.name)))
+        };
+        let begin = Instant::now();
+        while is_there() && begin.elapsed() < GONE_TIME_MAX {
+            thread::sleep(LOOK);
+        }
     }
 
     /// Keeps the process from running, as a machine that swaps would.

@@ -8,7 +8,8 @@ use klamm_protocol::{ApiKey, Decode, Reader, Records, Writer, frame, header};
 use super::{Connection, Topic};
 use crate::failure::{Result, accepted};
 
-const FETCH_VERSION: i16 = 17;
+/// The version that current clients send.
+pub(crate) const FETCH_VERSION: i16 = 17;
 
 /// How much to fetch at once, and how long to wait for it.
 #[derive(Debug, Clone, Copy)]

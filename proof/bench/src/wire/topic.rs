@@ -42,8 +42,13 @@ impl Topic {
     }
 
     /// Creates a topic with a replica on every node, and waits until all are in sync and all leaders answer.
-    pub(crate) fn create_replicated(nodes: &[SocketAddr], name: &str, partitions: i32) -> Result<Self> {
-        let topic = Self::create_soon(nodes[0], name, (partitions, nodes.len()), &[])?;
+    pub(crate) fn create_replicated(
+        nodes: &[SocketAddr],
+        name: &str,
+        partitions: i32,
+        configs: &[(&str, &str)],
+    ) -> Result<Self> {
+        let topic = Self::create_soon(nodes[0], name, (partitions, nodes.len()), configs)?;
         topic.wait_until_replicated(nodes)?;
         Ok(topic)
     }

@@ -1,18 +1,16 @@
-// Sends keyed records from many producers at a fixed rate, and reads them in two groups. It begins once each member
-// has partitions.
-//
-// For each line on its input it prints the median and the 99th percentile of the milliseconds that records took
-// since the line before. When its input ends, it fails unless every group has read every record.
+// The load that mod.rs describes, on franz-go.
 package main
 
 import (
-	"bufio"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"encoding/binary"
 	"fmt"
 	"log"
 	"math/rand/v2"
 	"os"
+	"runtime/debug"
 	"slices"
 	"strconv"
 	"strings"
@@ -24,129 +22,214 @@ import (
 )
 
 const (
-	producers  = 20
-	groups     = 2
-	members    = 3
-	valueBytes = 1000
-	linger     = 5 * time.Millisecond
-	patience   = time.Minute
+	groups      = 2
+	members     = 3
+	valueBytes  = 1000
+	transaction = 100 * time.Millisecond
+	grace       = time.Second
+	patience    = time.Minute
 )
 
 var (
-	began     = time.Now()
-	sent      atomic.Uint64
-	isStopped atomic.Bool
+	servers, topic, style = os.Args[1], os.Args[2], os.Args[3]
+	background            = context.Background()
+	began                 = time.Now()
+	// Records are numbered from 0.
+	sent atomic.Uint64
 )
 
-// reader holds what one group has read. A record that comes again after a rebalance counts once.
-type reader struct {
+func now() time.Duration { return time.Since(began) }
+
+func check(what string, err error) {
+	if err != nil {
+		log.Fatalf("%s: %v", what, err)
+	}
+}
+
+// group holds what one group has read. A record that comes again after a rebalance counts once.
+type group struct {
 	sync.Mutex
-	seen  map[uint64]bool
+	seen  []bool
+	read  uint64
 	waits []time.Duration
 }
 
-func (group *reader) take(record *kgo.Record) {
-	group.Lock()
-	defer group.Unlock()
-	number, due := binary.BigEndian.Uint64(record.Value), binary.BigEndian.Uint64(record.Value[8:])
-	if !group.seen[number] {
-		group.seen[number] = true
-		group.waits = append(group.waits, time.Since(began)-time.Duration(due))
+// A value begins with the record's number and the time when it was due, which is 0 if it is not counted.
+func (g *group) take(record *kgo.Record) {
+	if record.Key == nil {
+		return
+	}
+	number, due := binary.BigEndian.Uint64(record.Value), time.Duration(binary.BigEndian.Uint64(record.Value[8:]))
+	if number >= sent.Load() || len(record.Value) != valueBytes {
+		log.Fatal("a group has read a record that was not sent")
+	}
+	g.Lock()
+	defer g.Unlock()
+	for uint64(len(g.seen)) <= number {
+		g.seen = append(g.seen, false)
+	}
+	if !g.seen[number] {
+		g.seen[number] = true
+		g.read++
+		if due != 0 {
+			g.waits = append(g.waits, now()-due)
+		}
 	}
 }
 
-func (group *reader) missing() uint64 {
-	group.Lock()
-	defer group.Unlock()
-	return sent.Load() - uint64(len(group.seen))
+// drain waits until the group has every record, and returns the waits since the last call.
+func (g *group) drain() (waits []time.Duration) {
+	for deadline := now() + patience; ; time.Sleep(5 * time.Millisecond) {
+		g.Lock()
+		missing := sent.Load() - g.read
+		if missing == 0 {
+			waits, g.waits = g.waits, nil
+			g.Unlock()
+			return waits
+		}
+		g.Unlock()
+		if now() > deadline {
+			log.Fatalf("a group lacks %d of %d acknowledged records", missing, sent.Load())
+		}
+	}
 }
 
 func open(options ...kgo.Opt) *kgo.Client {
-	client, err := kgo.NewClient(append(options, kgo.SeedBrokers(strings.Split(os.Args[1], ",")...))...)
-	if err != nil {
-		log.Fatal(err)
+	if len(os.Args) > 4 {
+		authority, err := os.ReadFile(os.Args[4])
+		check("the authority's certificate", err)
+		trusted := x509.NewCertPool()
+		trusted.AppendCertsFromPEM(authority)
+		options = append(options, kgo.DialTLSConfig(&tls.Config{RootCAs: trusted}))
 	}
+	client, err := kgo.NewClient(append(options, kgo.SeedBrokers(strings.Split(servers, ",")...))...)
+	check("a client", err)
 	return client
 }
 
-func consume(topic string, name string, group *reader, joined func()) {
-	assigned := kgo.OnPartitionsAssigned(func(_ context.Context, _ *kgo.Client, partitions map[string][]int32) {
-		if len(partitions[topic]) > 0 {
-			joined()
-		}
-	})
-	client := open(kgo.ConsumerGroup(name), kgo.ConsumeTopics(topic), kgo.FetchMaxWait(500*time.Millisecond), assigned)
-	for {
-		client.PollFetches(context.Background()).EachRecord(group.take)
+func consume(name string, g *group, joined func()) {
+	options := []kgo.Opt{kgo.ConsumeTopics(topic), kgo.FetchMaxWait(500 * time.Millisecond)}
+	if style == "transactions" {
+		options = append(options, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	}
-}
-
-// produce keeps to its timetable, so a slow broker shows in the latency and not in a lower rate.
-func produce(topic string, interval time.Duration) {
-	client := open(kgo.ProducerLinger(linger), kgo.ProducerBatchCompression(kgo.NoCompression()))
-	for due := time.Since(began) + rand.N(interval); !isStopped.Load(); due += interval {
-		time.Sleep(due - time.Since(began))
-		value := make([]byte, valueBytes)
-		binary.BigEndian.PutUint64(value, sent.Add(1))
-		binary.BigEndian.PutUint64(value[8:], uint64(due))
-		record := &kgo.Record{Topic: topic, Key: []byte(strconv.Itoa(rand.N(1_000_000))), Value: value}
-		client.Produce(context.Background(), record, func(_ *kgo.Record, err error) {
-			if err != nil {
-				log.Fatalf("a record was refused: %v", err)
+	if style == "shares" {
+		// A share group does not tell its members what they are assigned.
+		options = append(options, kgo.ShareGroup(name))
+		joined()
+	} else {
+		assigned := func(_ context.Context, _ *kgo.Client, partitions map[string][]int32) {
+			if len(partitions[topic]) > 0 {
+				joined()
 			}
-		})
+		}
+		options = append(options, kgo.ConsumerGroup(name), kgo.OnPartitionsAssigned(assigned))
+	}
+	for client := open(options...); ; {
+		client.PollFetches(background).EachRecord(g.take)
 	}
 }
 
-func report(readers []*reader) {
-	var waits []time.Duration
-	for _, group := range readers {
-		group.Lock()
-		waits, group.waits = append(waits, group.waits...), nil
-		group.Unlock()
+func openProducers() (producers []*kgo.Client) {
+	count, linger := 20, 5*time.Millisecond
+	if style == "lone" {
+		count, linger = 1, 0
 	}
-	if len(waits) == 0 {
-		fmt.Println("NaN NaN")
-		return
+	for number := range count {
+		options := []kgo.Opt{
+			kgo.ProducerLinger(linger),
+			kgo.ProducerBatchCompression(kgo.NoCompression()),
+			// This bounds the backlog that an overloaded cluster has to work off after a round.
+			kgo.MaxBufferedRecords(2000),
+		}
+		if style == "transactions" {
+			options = append(options, kgo.TransactionalID(fmt.Sprint(topic, "-", number)))
+		}
+		producers = append(producers, open(options...))
+	}
+	return producers
+}
+
+func send(client *kgo.Client, due time.Duration) {
+	value := make([]byte, valueBytes)
+	binary.BigEndian.PutUint64(value, sent.Add(1)-1)
+	binary.BigEndian.PutUint64(value[8:], uint64(due))
+	record := &kgo.Record{Topic: topic, Key: strconv.AppendInt(nil, rand.Int64N(1_000_000), 10), Value: value}
+	client.Produce(background, record, func(_ *kgo.Record, err error) { check("a record was refused", err) })
+}
+
+// produce keeps to its timetable, so a slow broker shows in the latency and not in a lower rate. It returns how
+// late the counted records are that it gave up.
+func produce(client *kgo.Client, interval, counted, end time.Duration) (unsent []time.Duration) {
+	stretch := end
+	if style == "transactions" {
+		stretch = transaction
+	}
+	for due := now() + rand.N(interval); due < end; {
+		if style == "transactions" {
+			check("a transaction does not begin", client.BeginTransaction())
+		}
+		for until := min(max(due, now())+stretch, end); due < until; due += interval {
+			time.Sleep(due - now())
+			switch {
+			case now() > end+grace:
+				unsent = append(unsent, now()-due)
+			case due < counted:
+				send(client, 0)
+			case style == "lone":
+				// Go's timers are up to a millisecond late, which is as long as a lone record takes.
+				send(client, now())
+			default:
+				send(client, due)
+			}
+		}
+		check("records are not acknowledged", client.Flush(background))
+		if style == "transactions" {
+			check("a transaction is not committed", client.EndTransaction(background, kgo.TryCommit))
+		}
+	}
+	return unsent
+}
+
+// round returns the sorted waits of the counted records, one for each group.
+func round(producers []*kgo.Client, readers []*group, perSecond int, counted, end time.Duration) (waits []time.Duration) {
+	interval := time.Duration(len(producers)) * time.Second / time.Duration(perSecond)
+	unsent := make(chan []time.Duration)
+	for _, client := range producers {
+		go func() { unsent <- produce(client, interval, counted, end) }()
+	}
+	for range producers {
+		waits = append(waits, slices.Repeat(<-unsent, groups)...)
+	}
+	for _, g := range readers {
+		waits = append(waits, g.drain()...)
 	}
 	slices.Sort(waits)
-	fmt.Println(waits[len(waits)/2].Seconds()*1e3, waits[len(waits)*99/100].Seconds()*1e3)
+	return waits
 }
 
 func main() {
-	topic := os.Args[2]
-	perSecond, err := strconv.Atoi(os.Args[3])
-	if err != nil {
-		log.Fatal(err)
-	}
-	var readers []*reader
+	// The load shares its cores with the brokers, so it spends memory to collect garbage less often.
+	debug.SetGCPercent(400)
+	var readers []*group
 	var joining sync.WaitGroup
 	for number := range groups {
-		readers = append(readers, &reader{seen: map[uint64]bool{}})
+		readers = append(readers, &group{})
 		for range members {
 			joining.Add(1)
-			go consume(topic, fmt.Sprint(topic, "-", number), readers[number], sync.OnceFunc(joining.Done))
+			go consume(fmt.Sprint(topic, "-", number), readers[number], sync.OnceFunc(joining.Done))
 		}
 	}
-	alarm := time.AfterFunc(patience, func() { log.Fatal("the groups do not form") })
+	producers := openProducers()
 	joining.Wait()
-	alarm.Stop()
-	var producing sync.WaitGroup
-	for range producers {
-		producing.Go(func() { produce(topic, producers*time.Second/time.Duration(perSecond)) })
-	}
-	for input := bufio.NewScanner(os.Stdin); input.Scan(); {
-		report(readers)
-	}
-	isStopped.Store(true)
-	producing.Wait()
-	deadline := time.Now().Add(patience)
-	for _, group := range readers {
-		for group.missing() > 0 {
-			if time.Now().After(deadline) {
-				log.Fatalf("a group lacks %d of %d records", group.missing(), sent.Load())
-			}
-			time.Sleep(10 * time.Millisecond)
+	fmt.Println("ready")
+	for {
+		var perSecond int
+		var settle, counted time.Duration
+		if _, err := fmt.Scan(&perSecond, &settle, &counted); err != nil {
+			return
 		}
+		from := now() + settle*time.Millisecond
+		waits := round(producers, readers, perSecond, from, from+counted*time.Millisecond)
+		fmt.Println(waits[len(waits)/2].Seconds()*1e3, waits[len(waits)*99/100].Seconds()*1e3)
 	}
 }

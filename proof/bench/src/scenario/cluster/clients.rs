@@ -39,7 +39,7 @@ pub(super) fn scenarios() -> Vec<Scenario> {
         rounds_max: 1,
         run: Box::new(|stage| {
             let cluster = stage.cluster()?;
-            stage.with_replicated_topic(&mut cluster.borrow_mut(), 1, |cluster, topic| {
+            stage.with_replicated_topic(&mut cluster.borrow_mut(), 1, &[], |cluster, topic| {
                 run(stage, cluster, topic)
             })
         }),

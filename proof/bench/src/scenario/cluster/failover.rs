@@ -67,7 +67,7 @@ fn scenario(name: &str, about: &str, metric: Metric, measure: Measure) -> Scenar
 
 fn run(stage: &Stage<'_>, measure: Measure) -> Result<Figures> {
     let cluster = stage.cluster()?;
-    stage.with_replicated_topic(&mut cluster.borrow_mut(), 3, |cluster, topic| {
+    stage.with_replicated_topic(&mut cluster.borrow_mut(), 3, &[], |cluster, topic| {
         let time = measure(stage, cluster, topic)?;
         topic.wait_until_replicated(&cluster.addresses())?;
         Ok(Figures::new([time.as_secs_f64() * 1e3]))

@@ -33,7 +33,7 @@ pub(super) fn scenario() -> Scenario {
 
 fn run(stage: &Stage<'_>) -> Result<Figures> {
     let cluster = stage.cluster()?;
-    stage.with_replicated_topic(&mut cluster.borrow_mut(), PARTITIONS, |cluster, topic| {
+    stage.with_replicated_topic(&mut cluster.borrow_mut(), PARTITIONS, &[], |cluster, topic| {
         let load = OpenLoop { lanes: lanes(cluster, topic)? };
         let timetable = Timetable::new(PER_SECOND, stage.warm_up().time, stage.scale.open_loop);
         let latencies = load.run(timetable)?;

@@ -35,7 +35,7 @@ fn run(stage: &Stage<'_>, batch_bytes: usize) -> Result<Figures> {
     let cluster = stage.cluster()?;
     let batch = PreparedBatch::new(BatchShape::filling(batch_bytes, VALUE_BYTES));
     let load = ProduceLoad { acks: Acks::All, ..ProduceLoad::new(batch, CONNECTIONS) };
-    stage.with_replicated_topic(&mut cluster.borrow_mut(), PARTITIONS, |cluster, topic| {
+    stage.with_replicated_topic(&mut cluster.borrow_mut(), PARTITIONS, &[], |cluster, topic| {
         let leaders = topic.leaders(cluster.nodes()[0].address())?;
         let reading = load.measure_cluster(cluster, (topic, &leaders), stage.warm_up(), stage.counted())?;
         topic.check_in_sync(cluster.nodes()[0].address(), cluster.nodes().len())?;
