@@ -82,6 +82,14 @@ tests:
       - {eval_time: 30m, expr: ALERTS, exp_samples: []}
       - {eval_time: 90m, expr: 'count(ALERTS{alertname="KlammOpenFilesNearLimit", alertstate="firing"})', exp_samples: [{labels: '{}', value: 1}]}
 
+  # The test's clock begins at 0, and this certificate expires after 14 days and one hour.
+  - interval: 1m
+    input_series:
+      - {series: 'klamm_certificate_expiry_seconds{listener="SSL"}', values: 1213200x120}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - {eval_time: 90m, expr: 'count(ALERTS{alertname="KlammCertificateExpires", alertstate="firing"})', exp_samples: [{labels: '{}', value: 1}]}
+
   - interval: 1m
     input_series:
       - {series: 'kafka_network_requestmetrics_totaltimems_bucket{request="Produce", le="1"}', values: 0+1x30 30x90}

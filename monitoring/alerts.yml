@@ -92,6 +92,14 @@ groups:
           summary: "Node {{ $labels.instance }} uses more than 90 % of its file descriptors"
           description: Raise its limit, or look for clients that leak connections.
 
+      - alert: KlammCertificateExpires
+        expr: klamm_certificate_expiry_seconds - time() < 14 * 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of {{ $labels.listener }} on {{ $labels.instance }} has less than 14 days left"
+          description: Overwrite its file with a new one. The node needs no restart.
+
       - alert: KlammSlowProduce
         expr: |
           histogram_quantile(0.99,

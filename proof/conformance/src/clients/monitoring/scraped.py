@@ -81,6 +81,11 @@ pushed = [
 panels = json.loads(Path("dashboard.json").read_text())["panels"]
 shown = [target["expr"] for panel in panels for target in panel["targets"]]
 watched = re.findall(r"\b(?:kafka|klamm|process)_\w+", Path("alerts.yml").read_text())
+# These nodes have no TLS, so they declare this metric without a sample.
+CERTIFICATES = "klamm_certificate_expiry_seconds"
+watched.remove(CERTIFICATES)
+page = build_opener(ProxyHandler({})).open(f"http://{targets[0]}/metrics").read().decode()
+expect("the metric of certificates", f"# TYPE {CERTIFICATES} gauge\n" in page, True)
 for text in pushed + shown + watched:
     expression = text.replace("$job", "klamm").replace("$__rate_interval", "20s")
     wait(f"data for {expression}", lambda expression=expression: query(expression))
