@@ -21,6 +21,10 @@ use super::{AppendError, Leadership, Partition};
 /// How often a leader that truncated looks whether its followers have.
 const FOLLOWERS_POLL: Duration = Duration::from_millis(10);
 
+/// A copy is flushed in the background after so many bytes. A restore or a mirror that catches up writes as fast as
+/// it can, and the disk then works beside it instead of after it.
+pub(super) const COPY_FLUSH_BYTES: u64 = 16 << 20;
+
 /// The end of a copy, which a mirror is told once it is committed.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct MirrorEnd {
@@ -82,7 +86,9 @@ impl Partition {
         let log = self.log();
         let appended = log.append_as_mirror(batches, end_offset, leader_epoch, now_ms);
         self.note_outcome(&appended);
-        if appended.as_ref().is_ok_and(|appended| appended.flush_due != FlushDue::No) {
+        if appended.as_ref().is_ok_and(|appended| {
+            appended.flush_due != FlushDue::No || self.is_copy_due_for_flush(batches.len())
+        }) {
             self.start_flush();
         }
         // An error may have come after some of the batches.
@@ -93,6 +99,12 @@ impl Partition {
             Err(klamm_log::AppendError::UnexpectedOffset { .. }) => Err(ErrorCode::OFFSET_OUT_OF_RANGE),
             Err(error) => Err(AppendError::Log(error).error_code()),
         }
+    }
+
+    /// Counts appended bytes, and returns true once for each [`COPY_FLUSH_BYTES`] of them.
+    fn is_copy_due_for_flush(&self, bytes: usize) -> bool {
+        let before = self.copied_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+        before % COPY_FLUSH_BYTES + bytes as u64 >= COPY_FLUSH_BYTES
     }
 
     /// Removes the records from `offset` on if the log ends at `end_offset`, and waits until the in-sync

@@ -26,7 +26,7 @@ use std::io;
 use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::atomic::{AtomicI32, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI32, AtomicI64, AtomicU64, Ordering};
 
 use arc_swap::{ArcSwap, Guard};
 use klamm_config::TopicConfig;
@@ -64,6 +64,8 @@ pub(crate) struct Partition {
     has_led: AtomicBool,
     /// The leader epoch in which an exact mirror last truncated the log.
     truncated_in_epoch: AtomicI32,
+    /// The bytes that mirrors have appended since the partition was opened.
+    copied_bytes: AtomicU64,
     /// Those who wait for the high watermark.
     high_watermark_waiters: Arc<OffsetWaiters>,
     /// Those who wait for the log end: followers.
@@ -125,6 +127,7 @@ impl Partition {
             leader: Mutex::default(),
             has_led: AtomicBool::new(false),
             truncated_in_epoch: AtomicI32::new(i32::MIN),
+            copied_bytes: AtomicU64::new(0),
             high_watermark_waiters: Arc::default(),
             log_end_waiters: Arc::default(),
             low_watermark_waiters: Arc::default(),

@@ -8,6 +8,7 @@ use std::time::Duration;
 use klamm_config::{BrokerConfig, Layers};
 use klamm_log::disk::simulated::SimulatedDisk;
 use klamm_log::{LeaderAppend, LogConfig};
+use klamm_metadata::mirror_state::{MirrorRole, MirrorState};
 use klamm_metadata::partition::Partition as Registration;
 use klamm_metadata::{MetadataImage, MetadataRecord, Provenance};
 use klamm_net::{BoxFuture, Listener, Network, Stream};
@@ -17,6 +18,7 @@ use klamm_replica::FollowerFetch;
 use tokio::time::Instant;
 
 use super::following::FetchedRecords;
+use super::mirrored::COPY_FLUSH_BYTES;
 use super::*;
 use crate::environment::{Executors, Place, SystemClock, SystemRandom, TaskMaker};
 
@@ -137,6 +139,29 @@ fn a_follower_flushes_the_segments_it_has_filled() {
         partition.flushes.is_under_way()
     });
     assert_eq!(is_flushing, [false, true], "the second batch begins a segment");
+}
+
+#[test]
+fn a_copy_is_flushed_while_it_is_filled() {
+    let (partition, layers) = (partition("t"), Layers::default());
+    let plain = PartitionSettings::new(TopicConfig::defaults(&layers), &BrokerConfig::new(&layers).unwrap());
+    let mirror = MirrorState {
+        role: MirrorRole::Copy,
+        epoch: 0,
+        peer_topic_id: Uuid::from_u128(2),
+        peer_cluster_id: "source".into(),
+        peer_alias: "source".into(),
+    };
+    partition.set_settings(Arc::new(PartitionSettings { mirror: Some(mirror), ..plain }));
+    partition.follow(1, &led(5), &cluster(&[1, 2]).cluster);
+    let value = vec![0; COPY_FLUSH_BYTES as usize / 2];
+    let is_flushing = [0, 1].map(|offset| {
+        let mut builder = BatchBuilder::new(offset);
+        builder.append(&NewRecord { value: Some(&value), ..NewRecord::default() });
+        partition.append_for_mirror(0, offset, &builder.build(), 0).unwrap();
+        partition.flushes.is_under_way()
+    });
+    assert_eq!(is_flushing, [false, true]);
 }
 
 /// What a loss of power took from the middle comes from the leader, with all behind it.
