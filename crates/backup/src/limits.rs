@@ -14,6 +14,9 @@ pub(crate) const FETCH_WAIT_MS: i32 = 500;
 pub(crate) const READS_AHEAD_MAX: usize = 5;
 /// The same for a restore from a folder, which has no round trips to hide.
 pub(crate) const FILES_AHEAD_MAX: usize = 2;
+/// A restore ends a request with the batch that brings it to this size. A broker reuses its buffer only for
+/// requests of up to 2 MiB, and checks and writes small ones while they are in the processor's cache.
+pub(crate) const WRITE_BYTES: usize = 512 << 10;
 /// Objects whose appends wait for their commit.
 pub(crate) const APPENDS_IN_FLIGHT_MAX: usize = 4;
 /// A broker serves a connection with one thread, so a restore spreads its partitions over so many.

@@ -5,7 +5,7 @@ import shutil
 import time
 
 from nodes import KLAMM, Case, wait
-from records import read, values, write
+from records import batches, read, values, write
 
 ONCE = "klamm backup --to backup --once"
 RESTORE = "klamm restore --from backup --execute"
@@ -97,6 +97,22 @@ class Topics(Case):
         self.objects()[0].unlink()
         self.point("--anew")
         self.assertEqual(self.restored("anew"), ["a", "b"])
+
+    def test_an_object_of_many_requests_is_cut_at_a_time_and_refused_as_a_whole(self):
+        early, late = [[f"{it:05000}" for it in numbers] for numbers in (range(200), range(200, 400))]
+        write(self.broker, "t", early, {"batch.num.messages": 7})
+        at = moment()
+        write(self.broker, "t", late, {"batch.num.messages": 7})
+        self.point()
+        (file,) = self.objects()
+        whole, last = file.read_bytes(), batches(self.folder / "node1-data/t-0")[-1]
+        # No CRC of a batch covers its offset.
+        file.write_bytes(whole.removesuffix(last) + last[:5] + b"\1" + last[6:])
+        self.assertIn(str(file.relative_to(self.folder / "backup")), self.sh(f"{RESTORE} --topic t=copy", 1))
+        self.assertEqual(batches(self.folder / "node1-data/copy-0"), [])
+        file.write_bytes(whole)
+        self.assertTrue(self.restored("copy") == ["a", "b", *early, *late])
+        self.assertTrue(self.restored("cut", f"--at {at}") == ["a", "b", *early])
 
     def test_retention_deletes_only_objects_that_no_kept_point_needs(self):
         first, (oldest,) = self.point(), self.objects()

@@ -66,7 +66,12 @@ impl Extent {
     }
 
     pub(crate) fn check(&self, key: &str, bytes: &[u8]) -> Result<(), Error> {
-        let fault = match checksum(bytes) {
+        self.compare(key, checksum(bytes))
+    }
+
+    /// Fails unless `found` is the [`checksum`] of this extent.
+    pub(crate) fn compare(&self, key: &str, found: Result<u32, BatchError>) -> Result<(), Error> {
+        let fault = match found {
             Ok(crc) if crc == self.crc => return Ok(()),
             Ok(_) => "the checksum of their offsets is wrong".to_owned(),
             Err(error) => error.to_string(),
@@ -81,7 +86,12 @@ impl Extent {
 /// Checks each batch's own CRC, and returns the CRC-32C of the first 21 bytes of all batches. Those hold that
 /// CRC and the fields that it leaves out, so one pass covers every byte.
 pub(crate) fn checksum(bytes: &[u8]) -> Result<u32, BatchError> {
-    let (mut crc, mut checked) = (0, 0);
+    checksum_after(0, bytes)
+}
+
+/// Continues the [`checksum`] of earlier batches.
+pub(crate) fn checksum_after(mut crc: u32, bytes: &[u8]) -> Result<u32, BatchError> {
+    let mut checked = 0;
     for batch in any_batches(bytes) {
         let batch = batch?;
         batch.check_crc()?;

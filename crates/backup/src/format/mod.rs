@@ -18,7 +18,7 @@ use std::io::{Read, Write};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-pub(crate) use self::catalog::{Catalog, CatalogRef, Extent, Pack, checksum};
+pub(crate) use self::catalog::{Catalog, CatalogRef, Extent, Pack, checksum, checksum_after};
 pub(crate) use self::manifest::{Gone, Group, LastBatch, Log, Manifest, Notice, TopicState};
 use crate::Error;
 use crate::limits::JSON_BYTES_MAX;

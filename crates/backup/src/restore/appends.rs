@@ -2,6 +2,7 @@
 //! failure the ends are probed and the writing goes on there.
 
 use std::cell::Cell;
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
@@ -21,15 +22,17 @@ use super::source::{self, Piece, Span};
 use super::{Restore, tier};
 use crate::Error;
 use crate::cluster::Led;
-use crate::limits::{APPENDS_IN_FLIGHT_MAX, COMMIT_TIMEOUT_MS, CONNECTIONS_PER_LEADER};
+use crate::limits::{APPENDS_IN_FLIGHT_MAX, COMMIT_TIMEOUT_MS, CONNECTIONS_PER_LEADER, WRITE_BYTES};
+
+/// A leader, and a number below [`CONNECTIONS_PER_LEADER`].
+type Route = (i32, usize);
 
 /// Writes on their way, in order on one connection for each partition.
 pub(super) struct Appends<'a> {
     admin: &'a Admin,
     partitions: &'a [Led],
     mirror_epoch: i32,
-    /// By the leader and a number below [`CONNECTIONS_PER_LEADER`].
-    connections: BTreeMap<(i32, usize), BrokerConnection>,
+    connections: BTreeMap<Route, BrokerConnection>,
     /// The requests of each call of `send`, with the numbers of their partitions.
     in_flight: VecDeque<Vec<(SentRequest, Vec<usize>)>>,
     /// The committed end of each partition.
@@ -56,31 +59,45 @@ impl<'a> Appends<'a> {
     }
 
     async fn send_encoded(&mut self, writes: Vec<(usize, Vec<u8>)>) -> Result<(), Error> {
-        let mut by_route: BTreeMap<_, (Vec<_>, Vec<_>, Vec<_>)> = BTreeMap::new();
+        let (mut unsent, mut requests) = (BTreeMap::<Route, Vec<_>>::new(), Vec::new());
+        let mut sizes = BTreeMap::<Route, usize>::new();
         for (at, bytes) in writes {
             let led = &self.partitions[at];
             let leader = led.leader.ok_or_else(|| Error::Cluster(format!("{} has no leader", led.name)))?;
-            let records = Some(Records::External(bytes.len()));
-            let partition_data = vec![PartitionProduceData { index: led.name.partition, records }];
-            let (numbers, topics, external) =
-                by_route.entry((leader, at % CONNECTIONS_PER_LEADER)).or_default();
-            numbers.push(at);
-            topics.push(TopicProduceData { topic_id: led.topic_id, partition_data, ..Default::default() });
-            external.push(Arc::new(bytes));
+            let route = (leader, at % CONNECTIONS_PER_LEADER);
+            let (size, writes) = (sizes.entry(route).or_default(), unsent.entry(route).or_default());
+            *size += bytes.len();
+            writes.push((at, bytes));
+            if *size >= WRITE_BYTES {
+                *size = 0;
+                requests.push(self.request(route, std::mem::take(writes)).await?);
+            }
         }
-        let mut requests = Vec::new();
-        for (route @ (leader, _), (numbers, topic_data, external)) in by_route {
-            let connection = match self.connections.remove(&route) {
-                Some(connection) => connection,
-                None => self.admin.dedicated_connection(leader).await?,
-            };
-            let (acks, timeout_ms) = (MirrorWrite::ACKS, COMMIT_TIMEOUT_MS);
-            let request = ProduceRequest { transactional_id: None, acks, timeout_ms, topic_data };
-            requests.push((connection.send_with(&request, external, Vec::new()).await?, numbers));
-            self.connections.insert(route, connection);
+        for (route, writes) in unsent.into_iter().filter(|(_, writes)| !writes.is_empty()) {
+            requests.push(self.request(route, writes).await?);
         }
         self.in_flight.push_back(requests);
         self.settle(APPENDS_IN_FLIGHT_MAX).await
+    }
+
+    async fn request(
+        &mut self,
+        route @ (leader, _): Route,
+        writes: Vec<(usize, Vec<u8>)>,
+    ) -> Result<(SentRequest, Vec<usize>), Error> {
+        let topics = writes.iter().map(|(at, bytes)| {
+            let (led, records) = (&self.partitions[*at], Some(Records::External(bytes.len())));
+            let partition_data = vec![PartitionProduceData { index: led.name.partition, records }];
+            TopicProduceData { topic_id: led.topic_id, partition_data, ..Default::default() }
+        });
+        let (acks, timeout_ms, topic_data) = (MirrorWrite::ACKS, COMMIT_TIMEOUT_MS, topics.collect());
+        let request = ProduceRequest { transactional_id: None, acks, timeout_ms, topic_data };
+        let (numbers, external) = writes.into_iter().map(|(at, bytes)| (at, Arc::new(bytes))).unzip();
+        let connection = match self.connections.entry(route) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => new.insert(self.admin.dedicated_connection(leader).await?),
+        };
+        Ok((connection.send_with(&request, external, Vec::new()).await?, numbers))
     }
 
     /// Waits until at most `left` calls of `send` are unanswered.

@@ -1,34 +1,50 @@
 //! Batches on their way from an object to a leader. A buffer has room for the head of a write in front, so the
 //! bytes are sent from where they were read.
 
-use std::fs::File;
-use std::io::{self, Read, Seek, SeekFrom};
+use std::io::{self, Read, Take};
 use std::ops::{Deref, Range};
 
-use klamm_records::{Compression, MirrorAction, MirrorWrite};
+use klamm_records::{BatchHeader, Compression, MirrorAction, MirrorWrite};
+
+use crate::limits::WRITE_BYTES;
 
 /// The size of a [`MirrorWrite`] without batches. Another size would only cost a move of the bytes.
 const ROOM: usize = 22;
+/// A buffer grows by an eighth more than it needs, so that the rest of a last batch seldom moves it.
+const SPARE_SHARE: usize = 8;
 
 pub(super) struct Batches(Vec<u8>);
 
 impl Batches {
-    pub(super) fn with_capacity(bytes: usize) -> Self {
-        let mut buffer = Vec::with_capacity(ROOM + bytes);
-        buffer.resize(ROOM, 0);
-        Self(buffer)
+    /// Returns the bytes of `source` in parts of whole batches, each of which ends with the batch that brings it to
+    /// [`WRITE_BYTES`]. Nothing is checked here: damaged lengths only move the cuts.
+    pub(super) fn parts(mut source: Take<impl Read>) -> impl Iterator<Item = io::Result<Self>> {
+        std::iter::from_fn(move || {
+            Self::part(&mut source).map(|it| (!it.is_empty()).then_some(it)).transpose()
+        })
     }
 
-    pub(super) fn copied(bytes: &[u8]) -> Self {
-        let mut batches = Self::with_capacity(bytes.len());
-        batches.append(bytes);
-        batches
+    fn part(source: &mut Take<impl Read>) -> io::Result<Self> {
+        let (mut part, mut end) = (Self(vec![0; ROOM]), 0);
+        while end < WRITE_BYTES {
+            part.read_up_to(end + BatchHeader::LOG_OVERHEAD, source)?;
+            let Some(length) = part.get(end + size_of::<i64>()..).and_then(<[u8]>::first_chunk) else {
+                break;
+            };
+            end = (end + BatchHeader::LOG_OVERHEAD).saturating_add(u32::from_be_bytes(*length) as usize);
+            part.read_up_to(end.max(WRITE_BYTES), source)?;
+        }
+        Ok(part)
     }
 
-    /// Appends a part of a file, or less if the file ends before.
-    pub(super) fn read(&mut self, mut file: &File, part: &Range<u64>) -> io::Result<()> {
-        file.seek(SeekFrom::Start(part.start))?;
-        file.take(part.end - part.start).read_to_end(&mut self.0).map(drop)
+    /// Reads until this has `size` bytes, or `source` ends.
+    fn read_up_to(&mut self, size: usize, source: &mut Take<impl Read>) -> io::Result<()> {
+        let left = source.limit() as usize;
+        let missing = size.saturating_sub(self.len()).min(left);
+        if missing > self.0.capacity() - self.0.len() {
+            self.0.reserve_exact(missing.saturating_add(missing / SPARE_SHARE).min(left));
+        }
+        source.take(missing as u64).read_to_end(&mut self.0).map(drop)
     }
 
     pub(super) fn keep(&mut self, part: Range<usize>) {
@@ -64,11 +80,53 @@ impl Deref for Batches {
 
 #[cfg(test)]
 mod tests {
+    use klamm_random::Random;
+
     use super::*;
+
+    fn parts(bytes: &[u8]) -> Vec<Batches> {
+        Batches::parts(bytes.take(bytes.len() as u64)).collect::<io::Result<_>>().unwrap()
+    }
+
+    fn batch(size: usize) -> Vec<u8> {
+        let length = (size - BatchHeader::LOG_OVERHEAD) as u32;
+        [&[7; 8][..], &length.to_be_bytes(), &vec![9; length as usize]].concat()
+    }
+
+    #[test]
+    fn a_part_ends_with_the_batch_that_fills_it() {
+        let full = WRITE_BYTES;
+        let cases: [(&[usize], &[usize]); 5] = [
+            (&[], &[]),
+            (&[full, 70], &[full, 70]),
+            (&[70, 3 * full, 3 * full], &[3 * full + 70, 3 * full]),
+            // The first read ends within the length of the second batch.
+            (&[full - 10, 70, 80, 90], &[full + 60, 170]),
+            (&[full / 2, full / 2, full / 2], &[full, full / 2]),
+        ];
+        for (sizes, expected) in cases {
+            let bytes = sizes.iter().map(|size| batch(*size)).collect::<Vec<_>>().concat();
+            assert_eq!(parts(&bytes).iter().map(|part| part.len()).collect::<Vec<_>>(), expected);
+        }
+    }
+
+    #[test]
+    fn damaged_lengths_lose_no_byte_and_take_no_more_memory() {
+        let whole = [batch(WRITE_BYTES - 5), batch(70), batch(WRITE_BYTES)].concat();
+        let mut random = Random::new(1);
+        for _ in 0..100 {
+            let mut bytes = whole[..whole.len() - random.index(100)].to_vec();
+            let head = [0, WRITE_BYTES - 5, WRITE_BYTES + 65][random.index(3)];
+            bytes[head + 8 + random.index(4)] = random.below(256) as u8;
+            let parts = parts(&bytes);
+            assert!(parts.iter().all(|part| part.0.capacity() <= ROOM + bytes.len()));
+            assert!(parts.iter().map(|part| &**part).collect::<Vec<_>>().concat() == bytes);
+        }
+    }
 
     #[test]
     fn a_write_is_that_of_a_mirror_and_its_head_fits_the_room() {
-        let mut batches = Batches::copied(b"abcdef");
+        let mut batches = parts(b"abcdef").remove(0);
         batches.keep(1..4);
         batches.append(b"Z");
         batches.prepend(b"XY".to_vec());

@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, HashMap};
+use std::io::{self, Read, Seek, SeekFrom};
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -11,7 +12,7 @@ use klamm_operations::time::format_time;
 
 use super::batches::Batches;
 use super::tier::Segment;
-use crate::format::{self, CatalogRef, Extent, Manifest, Pack, TopicState};
+use crate::format::{self, CatalogRef, Extent, Manifest, Pack, TopicState, checksum_after};
 use crate::limits::{CONCURRENCY_MAX, FILES_AHEAD_MAX, READS_AHEAD_MAX};
 use crate::store::{Store, beside, joined};
 use crate::{Error, Moment, points};
@@ -242,27 +243,41 @@ async fn read(store: Store, key: String, wanted: Vec<Wanted>) -> Result<Vec<Piec
         Some(_) => Bytes::new(),
         None => store.get_range(&key, from..last.position.end).await?,
     };
-    // This thread frees the buffers, and the allocator reuses them soonest if it has also made them.
-    let buffers: Vec<_> = wanted.iter().map(|it| Batches::with_capacity(it.extent.bytes as usize)).collect();
     let check = move || {
-        let pieces = wanted.into_iter().zip(buffers).map(|(wanted, mut bytes)| {
-            let Wanted { span, end, extent, position } = wanted;
-            match &file {
-                Some(file) => bytes
-                    .read(file, &position)
-                    .map_err(|error| Error::Store(format!("cannot read {}/{key}: {error}", store.0)))?,
-                None => {
-                    bytes.append(&fetched[(position.start - from) as usize..(position.end - from) as usize])
+        let mut pieces = Vec::new();
+        for it in &wanted {
+            pieces.extend(match file.as_ref() {
+                Some(mut file) => {
+                    file.seek(SeekFrom::Start(it.position.start))
+                        .map_err(|error| unreadable(&store, &key, &error))?;
+                    it.read(&store, &key, file)?
                 }
-            }
-            if bytes.len() < extent.bytes as usize {
-                return Err(Error::damaged(&key, format!("has fewer than {} bytes", position.end)));
-            }
-            extent.check(&key, &bytes).map(|()| Piece { span, end, bytes })
-        });
-        pieces.collect()
+                None => it.read(&store, &key, &fetched[(it.position.start - from) as usize..])?,
+            });
+        }
+        Ok(pieces)
     };
     beside(check).await
+}
+
+impl Wanted {
+    /// Returns no piece unless the whole extent is intact, since only its checksum covers the offsets.
+    fn read(&self, store: &Store, key: &str, source: impl Read) -> Result<Vec<Piece>, Error> {
+        let (mut pieces, mut crc) = (Vec::new(), Ok(0));
+        for part in Batches::parts(source.take(self.extent.bytes.into())) {
+            let bytes = part.map_err(|error| unreadable(store, key, &error))?;
+            crc = crc.and_then(|crc| checksum_after(crc, &bytes));
+            pieces.push(Piece { span: self.span, end: self.end, bytes });
+        }
+        if pieces.iter().map(|piece| piece.bytes.len()).sum::<usize>() < self.extent.bytes as usize {
+            return Err(Error::damaged(key, format!("has fewer than {} bytes", self.position.end)));
+        }
+        self.extent.compare(key, crc).map(|()| pieces)
+    }
+}
+
+pub(super) fn unreadable(store: &Store, key: &str, error: &io::Error) -> Error {
+    Error::Store(format!("cannot read {}/{key}: {error}", store.0))
 }
 
 #[cfg(test)]

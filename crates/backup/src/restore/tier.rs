@@ -5,6 +5,7 @@
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::io::{self, Read};
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -15,7 +16,7 @@ use klamm_log::{EpochStart, TierStart};
 use klamm_records::any_batches;
 
 use super::batches::Batches;
-use super::source::{Piece, Source, Span};
+use super::source::{Piece, Source, Span, unreadable};
 use crate::format::{TopicState, checksum};
 use crate::limits::{CONCURRENCY_MAX, READS_AHEAD_MAX};
 use crate::store::Store;
@@ -167,7 +168,9 @@ async fn segment(
             match read {
                 Err(Error::Damaged { .. }) => return Ok(None),
                 read => {
-                    last = any_batches(&read?[0].bytes).flatten().last().map(|it| it.last_offset()).or(last)
+                    let read = read?;
+                    let batches = read.iter().flat_map(|piece| any_batches(&piece.bytes).flatten());
+                    last = batches.last().map(|it| it.last_offset()).or(last);
                 }
             }
         }
@@ -188,7 +191,9 @@ impl Segment {
             }
             checksum(&bytes)
                 .map_err(|error| Error::damaged(&self.parts[at].0, format!("has a wrong batch: {error}")))?;
-            Ok(vec![Piece { span, end: self.offsets.end, bytes: Batches::copied(&bytes) }])
+            let parts = Batches::parts((&bytes[..]).take(bytes.len() as u64));
+            let pieces = parts.map(|part| part.map(|bytes| Piece { span, end: self.offsets.end, bytes }));
+            pieces.collect::<io::Result<_>>().map_err(|error| unreadable(store, &self.parts[at].0, &error))
         });
         pieces.boxed_local()
     }
