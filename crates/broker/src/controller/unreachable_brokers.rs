@@ -4,6 +4,8 @@
 //! Every broker fetches the metadata log twice a second. Silence alone may be load, so the broker's ports must
 //! also be unreachable. A firewall may keep controllers from dialling brokers at all, so the port of another
 //! broker must answer at the same time.
+//!
+//! The controller before this one has been silent during the election too, so its dial is shorter by that time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,9 +13,10 @@ use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 use klamm_metadata::cluster::BrokerRegistration;
+use tokio::sync::watch::Receiver;
 use tokio::time::{Instant, sleep};
 
-use super::{Cause, ControllerClient};
+use super::{ActiveController, Cause, ControllerClient};
 use crate::node::Node;
 use crate::peers::{Reach, reach};
 
@@ -25,7 +28,7 @@ pub(crate) async fn watch(client: Arc<ControllerClient>) {
     let (node, mut active, mut images) =
         (client.node(), client.handle().active_controller(), client.node().image_changes());
     let mut reached: BTreeMap<i32, Instant> = BTreeMap::new();
-    while active.wait_for(|active| active.as_ref().is_some_and(|it| it.is_here)).await.is_ok() {
+    while let Some(predecessor) = become_active(&mut active).await {
         let timeout = Duration::from_millis(node.config().klamm_cut_off_timeout_ms as u64);
         let others = |it: &&Arc<BrokerRegistration>| it.id != node.node_id() && !it.fenced;
         let brokers: Vec<_> = node.image().cluster.brokers().filter(others).cloned().collect();
@@ -36,15 +39,53 @@ pub(crate) async fn watch(client: Arc<ControllerClient>) {
         // Each dial takes a place in the backlog of a paused process, and a full backlog looks like a cut.
         reached.retain(|_, at| at.elapsed() < timeout);
         let heard = heard(&client, timeout * 2 / 3).await;
-        let (compared, suspects): (Vec<_>, Vec<_>) =
-            brokers.into_iter().partition(|it| heard.contains(&it.id) || reached.contains_key(&it.id));
+        let is_suspect = |id| match predecessor {
+            Predecessor::Lost { node_id, .. } => id == node_id,
+            Predecessor::None => !heard.contains(&id) && !reached.contains_key(&id),
+        };
+        let (suspects, compared): (Vec<_>, Vec<_>) = brokers.into_iter().partition(|it| is_suspect(it.id));
         if !suspects.is_empty() {
+            let compared = &compared[..compared.len().min(COMPARED_MAX)];
             let answering =
-                examine(&client, &suspects, &compared[..compared.len().min(COMPARED_MAX)], timeout).await;
+                examine(&client, &suspects, compared, timeout, predecessor.dial_limit(timeout)).await;
             reached.extend(answering.into_iter().map(|id| (id, Instant::now())));
         }
         sleep(timeout / 20).await;
     }
+}
+
+/// The controller that was active before this one, if it was lost just now.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Predecessor {
+    None,
+    Lost { node_id: i32, since: Duration },
+}
+
+impl Predecessor {
+    fn dial_limit(self, timeout: Duration) -> Duration {
+        match self {
+            Self::None => timeout / 3,
+            Self::Lost { since, .. } => (timeout / 3).saturating_sub(since).max(timeout / 10),
+        }
+    }
+}
+
+/// Waits until this node is the active controller. Returns `None` when the node stops.
+async fn become_active(active: &mut Receiver<Option<ActiveController>>) -> Option<Predecessor> {
+    let (mut former_id, mut lost_at) = (None, None::<Instant>);
+    loop {
+        let known = active.borrow_and_update().as_ref().map(|it| (it.is_here, it.node_id));
+        match known {
+            Some((true, _)) => break,
+            Some((false, node_id)) => (former_id, lost_at) = (Some(node_id), None),
+            None => lost_at = lost_at.or(Some(Instant::now())),
+        }
+        active.changed().await.ok()?;
+    }
+    Some(match former_id.zip(lost_at) {
+        Some((node_id, lost_at)) => Predecessor::Lost { node_id, since: lost_at.elapsed() },
+        None => Predecessor::None,
+    })
 }
 
 /// Returns the nodes that have fetched the metadata log within a time.
@@ -61,8 +102,8 @@ async fn examine(
     suspects: &[Arc<BrokerRegistration>],
     compared: &[Arc<BrokerRegistration>],
     timeout: Duration,
+    limit: Duration,
 ) -> Vec<i32> {
-    let limit = timeout / 3;
     let dials =
         join_all(suspects.iter().chain(compared).map(|broker| is_reached(client.node(), broker, limit)));
     // A dial that fails at once must not shorten the time that a broker has.
@@ -86,4 +127,41 @@ async fn examine(
 async fn is_reached(node: &Node, broker: &BrokerRegistration, limit: Duration) -> bool {
     let dials = broker.endpoints.iter().map(|it| reach(node.environment(), &it.host, it.port, limit));
     join_all(dials).await.contains(&Reach::Accepts)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use futures_util::FutureExt;
+    use tokio::sync::watch::Sender;
+
+    use super::*;
+
+    fn controller(node_id: i32, is_here: bool) -> Option<ActiveController> {
+        Some(ActiveController { node_id, epoch: 1, is_here, host: String::new(), port: 0 })
+    }
+
+    #[test]
+    fn only_the_winner_of_an_election_has_a_predecessor() {
+        let sender = Sender::new(controller(1, false));
+        let mut active = sender.subscribe();
+        let found = {
+            let mut waiting = pin!(become_active(&mut active));
+            for next in [None, controller(2, false), None, controller(3, true)] {
+                assert_eq!(waiting.as_mut().now_or_never(), None);
+                sender.send_replace(next);
+            }
+            waiting.now_or_never().flatten()
+        };
+        assert!(matches!(found, Some(Predecessor::Lost { node_id: 2, .. })), "{found:?}");
+        assert_eq!(become_active(&mut active).now_or_never().flatten(), Some(Predecessor::None));
+    }
+
+    #[test]
+    fn the_election_counts_towards_the_dial_up_to_a_floor() {
+        let lost = |ms| Predecessor::Lost { node_id: 1, since: Duration::from_millis(ms) };
+        let limits = [Predecessor::None, lost(200), lost(1600)];
+        assert_eq!(limits.map(|it| it.dial_limit(Duration::from_secs(3)).as_millis()), [1000, 800, 300]);
+    }
 }
