@@ -1,4 +1,4 @@
-"""Starts Klamm and Apache Kafka 3.9 on loopback for the tests of this folder, and runs commands against them.
+"""Starts Klamm and Apache Kafka on loopback for the tests of this folder, and runs commands against them.
 
 KLAMM names the binary. The ports are the hundred from KLAMM_PORTS on.
 """
@@ -60,15 +60,19 @@ def rest(url: str, method: str = "GET", body: object = None) -> Any:
         return json.load(answer)
 
 
-def kafka_jars() -> Path:
+def kafka_jars(version: str) -> Path:
     peers = Path(os.environ.get("KLAMM_PEERS", Path.home() / ".cache/klamm-peers"))
-    folder = peers / "kafka/earlier-3.9.1"
+    folder = peers / f"kafka/earlier-{version}"
     if not (folder / ".done").exists():
-        pom = str(Path(__file__).with_name("kafka-3.pom.xml"))
+        pom = str(Path(__file__).with_name("kafka.pom.xml"))
         fetch = ["mvn", "-q", "-B", "-f", pom, "dependency:copy-dependencies", f"-DoutputDirectory={folder}"]
-        subprocess.run(fetch, check=True)
+        subprocess.run([*fetch, f"-Dkafka.version={version}"], check=True)
         (folder / ".done").touch()
     return folder
+
+
+def java_with(kafka_version: str) -> list[str]:
+    return ["java", *JVM, "-cp", f"{kafka_jars(kafka_version)}/*"]
 
 
 class Case(unittest.TestCase):
@@ -156,7 +160,8 @@ class Case(unittest.TestCase):
         return brokers[0]
 
     def kafka(self, more: dict[str, Any], zookeeper: bool = False) -> str:
-        broker, java = address(), ["java", *JVM, "-cp", f"{kafka_jars()}/*"]
+        """Starts one node of Apache Kafka 3.9."""
+        broker, java = address(), java_with("3.9.1")
         if zookeeper:
             keeper = address()
             own = {"dataDir": "zk", "clientPort": keeper.split(":")[1], "clientPortAddress": "127.0.0.1"}
@@ -166,11 +171,26 @@ class Case(unittest.TestCase):
             file = self.file("kafka", own | {"zookeeper.connection.timeout.ms": 90000} | SMALL | more)
         else:
             file = self.node_file("kafka", 1, broker, [address()], more)
-            storage = [*java, "kafka.tools.StorageTool", "format", "-t", "q1Sh-9_ISia_zwGINzRvyQ", "-c", file]
-            assert self.spawn("format", *storage).wait() == 0, (self.folder / "format.log").read_text()
+            self.format_kafka(java, file)
         self.spawn("kafka", *java, "kafka.Kafka", file)
         wait("Kafka", lambda: "created" in self.sh(f"klamm topic create first -b {broker}", None), 180)
         return broker
+
+    def kafka_4(self, count: int) -> str:
+        """Starts a cluster of Apache Kafka 4.4, and returns its first broker."""
+        brokers, voters = [address() for _ in range(count)], [address() for _ in range(count)]
+        java = java_with("4.4.0")
+        for node, broker in enumerate(brokers, 1):
+            file = self.node_file(f"kafka{node}", node, broker, voters, {})
+            self.format_kafka(java, file)
+            self.spawn(f"kafka{node}", *java, "kafka.Kafka", file)
+        health = f"klamm cluster health -b {brokers[0]} --brokers {count}"
+        wait("Kafka", lambda: self.sh(health, None) == "healthy\n", 180)
+        return brokers[0]
+
+    def format_kafka(self, java: list[str], file: str) -> None:
+        storage = [*java, "kafka.tools.StorageTool", "format", "-t", "q1Sh-9_ISia_zwGINzRvyQ", "-c", file]
+        assert self.spawn("format", *storage).wait() == 0, (self.folder / "format.log").read_text()
 
     def registry(self, broker: str) -> str:
         url = f"http://{address()}"

@@ -1,9 +1,11 @@
-"""Moves a real Apache Kafka 3.9 to Klamm with the commands of the manual. librdkafka reads both sides."""
+"""Moves a real Apache Kafka to Klamm with the commands of the manual. librdkafka reads both sides."""
 
 import json
 import time
+from collections import Counter
 
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient
 from nodes import AUTHORIZER, KLAMM, ROOT, Case, blocks, rest, wait
 
 
@@ -122,3 +124,24 @@ class Migration(Case):
         self.sh(f"klamm migrate --from {old} --to {new} --execute --once")
         self.assertIn("Compared 3000 records", self.sh(f"klamm migrate finish --from {old} --to {new}"))
         self.assertEqual(read(old, "orders", 2), read(new, "orders", 2))
+
+    def test_kafka_4_is_balanced_and_then_moved(self):
+        old, new = self.kafka_4(2), self.klamm("new", {})
+        self.sh(f"klamm topic create orders --replica-assignment 1,1,1,1,1,1,1,1 -b {old}")
+        self.fill(old, 0)
+        records = read(old, "orders", 8)
+
+        def replicas():
+            topics = AdminClient({"bootstrap.servers": old}).list_topics(timeout=30).topics.values()
+            return Counter(id for topic in topics for it in topic.partitions.values() for id in it.replicas)
+
+        # Each broker also has one partition of the offsets and one of the transactions.
+        self.assertEqual(replicas(), {1: 10, 2: 2})
+        self.sh(f"klamm cluster balance --execute --throttle 100MB -b {old}")
+        wait("even replicas", lambda: replicas() == {1: 6, 2: 6})
+        self.assertNotIn("throttled", self.sh(f"klamm export -b {old}"))
+
+        self.assertIn("Apache Kafka 4.", self.sh(f"klamm migrate check --from {old}"))
+        self.sh(f"klamm migrate --from {old} --to {new} --execute --once")
+        self.assertIn("Compared 3000 records", self.sh(f"klamm migrate finish --from {old} --to {new}"))
+        self.assertEqual((len(records), records), (2000, read(new, "orders", 8)))
