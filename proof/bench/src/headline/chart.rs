@@ -4,7 +4,7 @@
 const STYLES: [(&str, &str, &str); 2] = [("Klamm", "#2f81f7", "none"), ("Apache Kafka", "#d4700a", "6 3")];
 const GREY: &str = "#7a828c";
 /// The edges of the area of the lines.
-const LEFT: f64 = 48.0;
+const LEFT: f64 = 56.0;
 const RIGHT: f64 = 384.0;
 const TOP: f64 = 52.0;
 const BOTTOM: f64 = 212.0;

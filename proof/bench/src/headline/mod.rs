@@ -11,6 +11,7 @@ mod saved;
 mod turn;
 
 use std::path::PathBuf;
+use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use klamm_peers::everyday::Clients;
@@ -24,8 +25,8 @@ use turn::Turn;
 
 /// Klamm's turn ends when this share of the time is over. Kafka needs more, for its start and its warm-up.
 const KLAMM_SHARE: f64 = 0.42;
-/// Time that is kept for deleting the clusters' files.
-const CLEAN_UP: Duration = Duration::from_secs(20);
+/// Time that is kept for deleting the clusters' files. A slow disk takes longer, but the page is written by then.
+const CLEAN_UP: Duration = Duration::from_secs(30);
 
 /// The headline set of docs/performance.md: the everyday load on Klamm, then on Apache Kafka
 #[derive(clap::Args, Debug)]
@@ -109,8 +110,13 @@ impl Headline {
             failures += turn.failures;
             page::write(saved, &self.write)?;
         }
-        drop(folders);
-        eprintln!("done after {:.1} minutes", began.elapsed().as_secs_f64() / 60.0);
+        let minutes = began.elapsed().as_secs_f64() / 60.0;
+        eprintln!("the page is written after {minutes:.1} minutes; deleting the clusters' files");
+        thread::scope(|scope| {
+            for folder in folders {
+                scope.spawn(|| drop(folder));
+            }
+        });
         Ok(failures)
     }
 }

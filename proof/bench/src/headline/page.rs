@@ -92,8 +92,13 @@ fn facts(saved: &Saved) -> String {
         let (short, long) = (side.seconds, 2 * side.seconds);
         let rounds = format!("Its rounds took {short} s, and {long} s at {} records/s.", count(RATE));
         let version = side.version.trim_start_matches("klamm ");
-        let sentences =
-            [Some(format!("{name} is {version}.")), Some(rounds), warm_up(side), cores_by_rate(side)];
+        let sentences = [
+            Some(format!("{name} is {version}.")),
+            Some(rounds),
+            warm_up(side),
+            cores_by_rate(side),
+            largest(side),
+        ];
         facts.push(sentences.into_iter().flatten().collect::<Vec<_>>().join("\n  "));
         if !side.missing.is_empty() {
             facts.push(format!("Not measured on {name}, or only in part: {}.", side.missing.join("; ")));
@@ -127,6 +132,18 @@ fn cores_by_rate(side: &Side) -> Option<String> {
     Some(format!(
         "Cores by records/s: {}.\n  At the last of these rates the clients took another {clients}.",
         costs.join("; ")
+    ))
+}
+
+/// Clients that are busy with many partitions ask less often, which lowers the brokers' cost.
+fn largest(side: &Side) -> Option<String> {
+    let size =
+        SIZES.into_iter().rfind(|size| side.series((SLOW_RATE, *size), |round| round.cores).is_some())?;
+    let median = |of| Some(figure(side.series((SLOW_RATE, size), of)?.median()));
+    let (clients, p99_ms) = (median(|round| round.client_cores)?, median(|round| round.p99_ms)?);
+    Some(format!(
+        "With {} partitions the clients took {clients} cores, and the 99th percentile was {p99_ms} ms.",
+        count(size)
     ))
 }
 

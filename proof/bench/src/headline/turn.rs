@@ -23,6 +23,8 @@ pub(super) const SLOW_RATE: u32 = 500;
 pub(super) const SIZES: [i32; 3] = [6, 960, 9_600];
 /// Kafka is not given its largest topic with less time than this, since creating it takes most of that.
 const KAFKA_LARGEST_TIME: Duration = Duration::from_secs(150);
+/// The warm-up leaves the time of so many rounds for the steps up to the ladder.
+const AFTER_WARM_UP: u32 = 65;
 
 /// A turn, and the file that its results go to.
 pub(super) struct Turn<'a> {
@@ -118,7 +120,7 @@ impl Turn<'_> {
 
     fn measure(&mut self, cluster: &Cluster, topic: &Topic, step: Step) -> Result<()> {
         let clients = if step == Step::Lone { Clients::Lone } else { Clients::Plain };
-        let mut load = Everyday::start(cluster, topic, clients)?;
+        let mut load = Everyday::start(cluster, topic, clients, Some(self.deadline))?;
         let window = Duration::from_secs(self.side().seconds.into());
         let first = match step {
             Step::Usual | Step::Ladder => RATE,
@@ -127,6 +129,8 @@ impl Turn<'_> {
         // The clients connect in this round.
         load.round(first, window)?;
         if step == Step::Usual && self.target == Target::Kafka {
+            let spare = self.left().saturating_sub(AFTER_WARM_UP * window).as_secs() as u32;
+            self.side().warm_up_cap = self.side().warm_up_cap.min(spare).max(1);
             let cap = Duration::from_secs(self.side().warm_up_cap.into());
             let began = Instant::now();
             self.side().warm_up = warm_up(cap, || self.round(&mut load, RATE, 2 * window))?;

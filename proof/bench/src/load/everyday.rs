@@ -52,7 +52,13 @@ pub(crate) struct Everyday<'a> {
 }
 
 impl<'a> Everyday<'a> {
-    pub(crate) fn start(cluster: &'a Cluster, topic: &'a Topic, clients: Clients) -> Result<Self> {
+    /// Starts the clients on a new topic. No wait for them lasts beyond the deadline.
+    pub(crate) fn start(
+        cluster: &'a Cluster,
+        topic: &'a Topic,
+        clients: Clients,
+        deadline: Option<Instant>,
+    ) -> Result<Self> {
         write_first_records(cluster, topic)?;
         if clients == Clients::Shares {
             for group in [0, 1].map(|number| format!("{}-{number}", topic.name)) {
@@ -61,7 +67,8 @@ impl<'a> Everyday<'a> {
         }
         let servers: Vec<_> =
             cluster.nodes().iter().map(|node| node.endpoint().address.to_string()).collect();
-        let load = Load::start(clients, &servers.join(","), &topic.name, cluster.authority().as_deref())?;
+        let load =
+            Load::start(clients, &servers.join(","), &topic.name, cluster.authority().as_deref(), deadline)?;
         Ok(Self { cluster, topic, load })
     }
 

@@ -98,7 +98,7 @@ fn run(stage: &Stage<'_>, variant: Variant) -> Result<Figures> {
     let window = 2 * stage.scale.counted;
     let (mut cluster, settings) = (cluster.borrow_mut(), variant.topic_settings);
     stage.with_replicated_topic(&mut cluster, variant.partitions, settings, |cluster, topic| {
-        let mut load = Everyday::start(cluster, topic, variant.clients)?;
+        let mut load = Everyday::start(cluster, topic, variant.clients, None)?;
         // The clients connect in this round. Java's are compiled, and share groups spread their partitions.
         let is_slow = matches!(variant.clients, Clients::Java | Clients::Shares);
         load.round(variant.per_second, if is_slow { 3 * window } else { window })?;

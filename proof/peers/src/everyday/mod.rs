@@ -16,7 +16,7 @@ use std::path::Path;
 use std::process::{ChildStdin, Command, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::failover::go_program;
 use crate::launcher::Process;
@@ -72,12 +72,19 @@ pub struct Load {
     process: Process,
     orders: ChildStdin,
     answers: Receiver<String>,
+    deadline: Option<Instant>,
 }
 
 impl Load {
     /// Starts the clients on a topic that exists, and waits until the groups have formed. With the certificate
-    /// of an authority, franz-go uses TLS.
-    pub fn start(clients: Clients, servers: &str, topic: &str, authority: Option<&Path>) -> io::Result<Self> {
+    /// of an authority, franz-go uses TLS. No wait for the clients lasts beyond the deadline.
+    pub fn start(
+        clients: Clients,
+        servers: &str,
+        topic: &str,
+        authority: Option<&Path>,
+        deadline: Option<Instant>,
+    ) -> io::Result<Self> {
         let mut command = clients.command()?;
         command.args([servers, topic, clients.style()]).args(authority);
         let mut process = Process::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()))?;
@@ -85,7 +92,7 @@ impl Load {
         let output = BufReader::new(process.stdout.take().expect("it is piped"));
         let (said, answers) = channel();
         thread::spawn(move || output.lines().map_while(Result::ok).try_for_each(|line| said.send(line)));
-        let load = Self { process, orders, answers };
+        let load = Self { process, orders, answers, deadline };
         load.answer("the groups have not formed").map(|_| load)
     }
 
@@ -109,8 +116,10 @@ impl Load {
     }
 
     fn answer(&self, fault: &str) -> io::Result<String> {
-        self.answers.recv_timeout(PATIENCE).map_err(|error| match error {
-            RecvTimeoutError::Timeout => io::Error::other(format!("{fault} after {PATIENCE:?}")),
+        let left =
+            self.deadline.map_or(PATIENCE, |deadline| deadline.saturating_duration_since(Instant::now()));
+        self.answers.recv_timeout(left.min(PATIENCE)).map_err(|error| match error {
+            RecvTimeoutError::Timeout => io::Error::other(format!("{fault} in time")),
             RecvTimeoutError::Disconnected => io::Error::other(format!("{fault}, and the load has ended")),
         })
     }
