@@ -29,7 +29,9 @@ const VALUE: [u8; 1000] = [0; 1000];
 const INIT_VERSION: i16 = 4;
 /// No fetch is to end by its time.
 const FETCH_WAIT_MS: i32 = 3_600_000;
-const LOOK: Duration = Duration::from_micros(200);
+const LOOK: Duration = Duration::from_millis(1);
+/// A node that is sent many requests a second counts as busy, and then acts by the clock.
+const PAUSE: Duration = Duration::from_millis(3);
 const REST_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// The clients' connections, and their positions.
@@ -107,6 +109,7 @@ impl<'a> LockStep<'a> {
                 session.read(self.topic, partition as i32, self.end_offsets[partition])?;
             }
             self.end_offsets[partition] += 1;
+            thread::sleep(PAUSE);
             self.wait_for_rest()?;
         }
         Ok(())

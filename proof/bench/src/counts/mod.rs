@@ -20,16 +20,17 @@ use crate::load::everyday::PARTITIONS;
 use crate::target::{Cluster, Launcher, Target, named_or_built};
 use crate::wire::Topic;
 use lock_step::{LockStep, RECORDS};
-use valgrind::{Counter, Tally};
+use valgrind::{Counter, Tally, WAITS};
 
 /// A count may grow to this multiple of the baseline.
 const GROWTH_MAX: f64 = 1.1;
 const IDLE: Duration = Duration::from_secs(4);
-/// Valgrind slows a node so much that the usual timeouts could pass.
+/// Valgrind slows a node so much that the usual timeouts could pass. Work that recurs only every few seconds is
+/// put off, since the idle time would not show it.
 const SETTINGS: [(&str, &str); 9] = [
     ("klamm.worker.threads", "1"),
-    ("klamm.disk.timeout.ms", "60000"),
-    ("klamm.cut.off.timeout.ms", "60000"),
+    ("klamm.disk.timeout.ms", "0"),
+    ("klamm.cut.off.detection.enable", "false"),
     ("broker.session.timeout.ms", "60000"),
     ("controller.quorum.fetch.timeout.ms", "20000"),
     ("replica.fetch.wait.max.ms", "10000"),
@@ -95,7 +96,9 @@ fn per_record(busy: &Tally, idle: &Tally) -> Value {
     let net = |counted: u64, when_idle: u64| {
         (counted as f64 - when_idle as f64 * busy.seconds / idle.seconds) / RECORDS as f64
     };
-    let calls = |tally: &Tally| tally.calls.values().sum();
+    let calls = |tally: &Tally| {
+        tally.calls.iter().filter(|(name, _)| !WAITS.contains(&name.as_str())).map(|(_, count)| count).sum()
+    };
     let rounded = |value: f64| (value * 100.0).round() / 100.0;
     let named = busy
         .calls

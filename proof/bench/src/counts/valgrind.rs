@@ -11,6 +11,10 @@ use crate::target::run_to_end;
 
 /// Without Valgrind, these calls do not enter the kernel.
 const CLOCK_CALLS: [&str; 2] = ["clock_gettime", "gettimeofday"];
+/// The name for a write of eight bytes, which wakes a thread through an eventfd.
+const WAKE: &str = "wake";
+/// The number of these calls depends on which events coincide.
+pub(super) const WAITS: [&str; 3] = ["epoll_wait", "futex", WAKE];
 
 /// The counts of all processes over some seconds.
 #[derive(Default)]
@@ -88,6 +92,7 @@ fn read(path: &Path) -> Result<Vec<u8>> {
 fn call_in(line: &str) -> Option<&str> {
     let (_, call) = line.strip_prefix("SYSCALL[")?.split_once(") ")?;
     let name = call.split([' ', '(']).next()?.trim_start_matches("sys_");
+    let name = if name == "write" && call.contains(", 8 )") { WAKE } else { name };
     (name != "..." && !CLOCK_CALLS.contains(&name)).then_some(name)
 }
 
@@ -100,7 +105,8 @@ mod tests {
         let trace = "SYSCALL[593,9](228) sys_clock_gettime( 1, 0x669bea0 )[sync] --> Success(0x0)\n\
                      SYSCALL[593,9](1) sys_write ( 33, 0x669be30, 8 ) --> [async] ...\n\
                      SYSCALL[593,9](1) ... [async] --> Success(0x8)\n\
+                     SYSCALL[593,9](1) sys_write ( 2, 0x669be30, 88 ) --> [async] ...\n\
                      ==593== Events    : Ir\n";
-        assert_eq!(trace.lines().filter_map(call_in).collect::<Vec<_>>(), ["write"]);
+        assert_eq!(trace.lines().filter_map(call_in).collect::<Vec<_>>(), [WAKE, "write"]);
     }
 }
