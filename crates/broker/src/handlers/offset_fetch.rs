@@ -1,4 +1,9 @@
 //! OffsetFetch v1–10: the committed offsets of one group, or from v8 on of many. v10 names topics by id.
+//!
+//! A client may be told of its coordinator before that broker knows of it, or has loaded the offsets. librdkafka
+//! does not repeat this request for assigned partitions, and would never read them. So it waits here instead.
+
+use std::time::Duration;
 
 use klamm_coordinator::Response as GroupResponse;
 use klamm_metadata::image::MetadataImage;
@@ -10,12 +15,14 @@ use klamm_protocol::messages::offset_fetch_response::{
 };
 use klamm_protocol::{ErrorCode, Reader, Uuid};
 use klamm_security::acl::Operation;
+use tokio::time::{Instant, sleep};
 
 use crate::broker::Broker;
 use crate::coordinators::groups::Reply;
-use crate::handlers::group_reply;
+use crate::handlers::group_reply::{self, OwnedCaller};
+use crate::limits::METADATA_WAIT_MS_MAX;
 use crate::requests::RequestContext;
-use crate::response::HandlerResult;
+use crate::response::{HandlerResult, RequestError};
 use crate::security::authorization::Resource;
 use crate::security::peer::Peer;
 
@@ -25,6 +32,8 @@ const GROUPS_SINCE: i16 = 8;
 const TOPIC_IDS_SINCE: i16 = 10;
 /// From this version on the answer for a group has an error of its own.
 const GROUP_ERROR_SINCE: i16 = 2;
+/// How often a request that came early is tried again.
+const EARLY_POLL: Duration = Duration::from_millis(10);
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: OffsetFetchRequest<'_> = context.decode(&mut body)?;
@@ -38,6 +47,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             topic.partition_indexes.iter().map(move |index| (topic.topic_id, &topic.name, index))
         }))?;
     }
+    let may_wait = groups.len() == 1 && context.peer.is_librdkafka();
     let mut replies = Vec::with_capacity(groups.len());
     let mut asked = Vec::new();
     for mut group in groups {
@@ -57,9 +67,43 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         let reply = group_reply::call(context, &group.group_id, |shard, caller| {
             shard.offset_fetch(caller, &group, require_stable)
         });
+        if may_wait && is_early(context.broker, &reply) {
+            let (broker, peer, version) = (context.broker.clone(), context.peer.clone(), context.version);
+            let (caller, group) = (OwnedCaller::of(context), group.into_static());
+            return context.respond_later(async move {
+                let response = ask_again(&broker, &caller, &group, require_stable).await?;
+                let groups = Vec::from_iter(group_of((&broker, &peer), response, unknown));
+                Ok(put_together(&broker.image(), version, groups, &asked))
+            });
+        }
         replies.push((reply, unknown));
     }
     respond(context, replies, asked)
+}
+
+/// Whether this broker may be about to coordinate the group that it has refused.
+fn is_early(broker: &Broker, reply: &Reply) -> bool {
+    let Reply::Now(GroupResponse::OffsetFetch(group)) = reply else { return false };
+    matches!(group.error_code, ErrorCode::NOT_COORDINATOR | ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)
+        && !broker.is_cut_off()
+}
+
+/// Asks until the group is served here, for as long as metadata may take to arrive.
+async fn ask_again(
+    broker: &Broker,
+    caller: &OwnedCaller,
+    group: &OffsetFetchRequestGroup<'_>,
+    require_stable: bool,
+) -> Result<GroupResponse, RequestError> {
+    let deadline = Instant::now() + Duration::from_millis(METADATA_WAIT_MS_MAX);
+    loop {
+        sleep(EARLY_POLL).await;
+        let reply = caller
+            .call(broker, &group.group_id, |shard, caller| shard.offset_fetch(caller, group, require_stable));
+        if !is_early(broker, &reply) || Instant::now() >= deadline {
+            return group_reply::wait(reply).await;
+        }
+    }
 }
 
 /// The group of a request from before v8, in the shape of later ones.

@@ -15,7 +15,7 @@ use klamm_protocol::messages::{
     OffsetCommitRequest, OffsetFetchRequest, StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest,
 };
 
-use crate::cluster::nodes::{Cluster, PATIENCE, Role, eventually};
+use crate::cluster::nodes::{Cluster, PATIENCE, Role, eventually, receive, send};
 use crate::cluster::replicated::Replicated;
 
 fn coordinator(cluster: &Cluster, by: i32) -> i32 {
@@ -41,6 +41,27 @@ fn committed(cluster: &Cluster, from: i32) -> Result<i64, ErrorCode> {
     let response = cluster.ask(from, &request, 8);
     let group = &response.groups[0];
     group.error_code.check().map(|()| group.topics[0].partitions[0].committed_offset)
+}
+
+/// Asks a new broker for offsets, and only then makes it their coordinator.
+fn ask_early(software: &'static str) -> ErrorCode {
+    let cluster = Cluster::started_with(&[Role::Both], &["offsets.topic.replication.factor=1"]);
+    let mut stream = cluster.connect_as(1, software);
+    let group = OffsetFetchRequestGroup { group_id: "g".into(), ..Default::default() };
+    send(&mut stream, &OffsetFetchRequest { groups: vec![group], ..Default::default() }, 8);
+    send(
+        &mut stream,
+        &FindCoordinatorRequest { coordinator_keys: vec!["g".into()], ..Default::default() },
+        4,
+    );
+    receive::<OffsetFetchRequest<'_>>(&mut stream, 8).groups[0].error_code
+}
+
+#[test]
+fn librdkafka_gets_its_offsets_from_a_broker_that_is_about_to_coordinate_them() {
+    assert_eq!(ask_early("apache-kafka-java"), ErrorCode::NOT_COORDINATOR);
+    // The wait is limited, and a busy machine may need longer.
+    eventually("the request waits for the coordinator", || ask_early("librdkafka") == ErrorCode::NONE);
 }
 
 #[test]

@@ -6,24 +6,15 @@ use std::net::TcpStream;
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use klamm_protocol::messages::metadata_request::MetadataRequestTopic;
-use klamm_protocol::messages::{ApiVersionsRequest, CreateTopicsRequest, MetadataRequest};
+use klamm_protocol::messages::{CreateTopicsRequest, MetadataRequest};
 
-use crate::cluster::nodes::{Cluster, PATIENCE, Role, eventually, receive, send};
+use crate::cluster::nodes::{Cluster, Role, eventually, receive, send};
 
 const LONG_SESSION: &str = "broker.session.timeout.ms=600000";
 
 /// Returns a connection on which a client library has asked for the metadata of these topics.
 fn asking(cluster: &Cluster, id: i32, software: &'static str, topics: &[&'static str]) -> TcpStream {
-    let mut stream = TcpStream::connect(cluster.address(id, 9092)).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
-    stream.set_nodelay(true).unwrap();
-    let hello = ApiVersionsRequest {
-        client_software_name: software.into(),
-        client_software_version: "1".into(),
-        ..Default::default()
-    };
-    send(&mut stream, &hello, 3);
-    receive::<ApiVersionsRequest<'_>>(&mut stream, 3);
+    let mut stream = cluster.connect_as(id, software);
     let topic =
         |name: &&'static str| MetadataRequestTopic { name: Some((*name).into()), ..Default::default() };
     let topics = Some(topics.iter().map(topic).collect());

@@ -17,8 +17,8 @@ use klamm_log::disk::simulated::{Crash, SimulatedDisk};
 use klamm_protocol::messages::create_topics_request::CreatableTopic;
 use klamm_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use klamm_protocol::messages::{
-    CreateTopicsRequest, DescribeClusterRequest, DescribeClusterResponse, IncrementalAlterConfigsRequest,
-    MetadataRequest, MetadataResponse,
+    ApiVersionsRequest, CreateTopicsRequest, DescribeClusterRequest, DescribeClusterResponse,
+    IncrementalAlterConfigsRequest, MetadataRequest, MetadataResponse,
 };
 use klamm_protocol::{Decode, ErrorCode, IntoStatic, Reader, Request, Writer, frame, header};
 use tokio::sync::oneshot;
@@ -242,6 +242,21 @@ impl Cluster {
     /// request goes on when it returns.
     pub(crate) fn intercept_controller(&self, id: i32, inspect: impl Fn(&[u8]) + Clone + Send + 'static) {
         self.names.intercept(&format!("node{id}"), 9093, inspect);
+    }
+
+    /// Returns a connection on which a client library has said its name.
+    pub(crate) fn connect_as(&self, id: i32, software: &'static str) -> TcpStream {
+        let mut stream = TcpStream::connect(self.address(id, 9092)).unwrap();
+        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_nodelay(true).unwrap();
+        let hello = ApiVersionsRequest {
+            client_software_name: software.into(),
+            client_software_version: "1".into(),
+            ..Default::default()
+        };
+        send(&mut stream, &hello, 3);
+        receive::<ApiVersionsRequest<'_>>(&mut stream, 3);
+        stream
     }
 
     pub(crate) fn address(&self, id: i32, port: u16) -> SocketAddr {
