@@ -244,6 +244,11 @@ impl Cluster {
         self.names.intercept(&format!("node{id}"), 9093, inspect);
     }
 
+    /// The same for a running broker's port.
+    pub(crate) fn intercept_broker(&self, id: i32, inspect: impl Fn(&[u8]) + Clone + Send + 'static) {
+        self.names.intercept(&format!("node{id}"), 9092, inspect);
+    }
+
     /// Returns a connection on which a client library has said its name.
     pub(crate) fn connect_as(&self, id: i32, software: &'static str) -> TcpStream {
         let mut stream = TcpStream::connect(self.address(id, 9092)).unwrap();

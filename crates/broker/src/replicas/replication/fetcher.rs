@@ -2,7 +2,8 @@
 //!
 //! When something is to be followed that was not, a fetch that waits at the leader is given up, with its
 //! connection: the new partition would wait behind it. A large session is kept, because a new one names
-//! every partition again; its leader ends the wait.
+//! every partition again; its leader ends the wait. A dial, and a session whose partitions have all been left,
+//! are given up too: they may date from an outage of the leader, and would hang until their timeout.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -156,19 +157,24 @@ impl Task {
         let is_new = self.connection.is_none();
         let mut connection = match self.connection.take() {
             Some(connection) => connection,
-            None => self.dial(timeout).await?,
+            None => tokio::select! {
+                biased;
+                connection = self.dial(timeout) => connection?,
+                () = self.slot.something_to_follow() => return Ok(Exchanged::Interrupted),
+            },
         };
         let mut request = fetch_request(&self.replicas, request);
         // A partition that is backing off must not wait until the long poll for the others ends.
         if let Some(due_ms) = self.fetcher.next_due_ms(now_ms) {
             request.max_wait_ms = (due_ms - now_ms).min(request.max_wait_ms.into()) as i32;
         }
-        let is_small = self.fetcher.session_len()
-            < self.replicas.node().environment().executors.large_session_partitions();
+        let session_len = self.fetcher.session_len();
+        let is_small = session_len < self.replicas.node().environment().executors.large_session_partitions();
+        let left_min = if is_small { 0 } else { session_len };
         let answer = tokio::select! {
             biased;
             answer = connection.call_frame(&request, timeout) => answer?,
-            () = self.slot.something_to_follow(), if is_small => return Ok(Exchanged::Interrupted),
+            () = self.slot.something_to_follow_after(left_min) => return Ok(Exchanged::Interrupted),
         };
         let response = answer.decode::<FetchRequest<'_>>()?;
         let is_idle = response.responses.is_empty();

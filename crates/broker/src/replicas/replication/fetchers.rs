@@ -56,6 +56,15 @@ impl Slot {
         }
     }
 
+    /// The same, but waits for ever unless at least `left_min` partitions have been left by then.
+    pub(super) async fn something_to_follow_after(&self, left_min: usize) {
+        self.something_to_follow().await;
+        let left = self.changes.lock().iter().filter(|change| matches!(change, Change::Leave(_))).count();
+        if left < left_min {
+            std::future::pending().await
+        }
+    }
+
     /// A run of changes of one kind wakes the fetcher once: a failover brings tens of thousands.
     fn tell(&self, change: Change) {
         let mut changes = self.changes.lock();
