@@ -81,6 +81,8 @@ public class Scenarios {
         configure(Map.of("retention.bytes", "1"));
         expectOffset(earliest(), 3, epoch);
         moveTo(1, 3);
+        // The admin client asks the old leader until that knows of the move. The new one may not have the log start yet.
+        expectOffset(latest(), end, epoch + 1);
         expectOffset(earliest(), 3, epoch);
         expectRecordsFrom(3);
     }
