@@ -217,6 +217,10 @@ impl Disk for SparingDisk {
     fn many_logs(&self) -> usize {
         self.disk.many_logs()
     }
+
+    fn boot_id(&self) -> Option<u128> {
+        self.disk.boot_id()
+    }
 }
 
 #[cfg(test)]

@@ -4,12 +4,12 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::support::dirs::{append, create, formatted, formatted_on, load, open, partition};
+use crate::support::dirs::{append, create, formatted, formatted_on, load, metadata, open, partition};
 use crate::support::{batch, batch_of, marker, transactional, values};
 use klamm_log::bounds::MANY_LOGS;
 use klamm_log::disk::simulated::{Crash, Fault, Operation, SimulatedDisk};
 use klamm_log::disk::{self, Access, Disk, RealDisk};
-use klamm_log::{LeaderAppend, Log, LogConfig, LogDirs, read_offsets};
+use klamm_log::{LeaderAppend, Loading, Log, LogConfig, LogDirs, read_offsets};
 
 const SUMMARIES: &str = "/a/.klamm_log_summaries";
 const COUNT: i32 = MANY_LOGS as i32;
@@ -126,6 +126,53 @@ fn folders_that_changed_during_the_stop_are_read() {
     let summarized = load(&dirs, 2).summarized;
     assert_eq!(summarized, if RealDisk.syncs_volumes() { MANY_LOGS - 2 } else { 0 });
     assert_eq!((log(&dirs, 0).log_end_offset(), log(&dirs, 4).log_start_offset()), (0, 3));
+}
+
+#[test]
+fn a_start_after_a_kill_recovers_only_the_logs_that_changed() {
+    let folder = tempfile::tempdir().unwrap();
+    let open = || formatted_on(Arc::new(RealDisk), &[folder.path().to_str().unwrap()]);
+    fill(open()).close(1, 2).unwrap();
+    let modified_ms = |name| RealDisk.metadata(&folder.path().join(name)).unwrap().modified_ms;
+    let stopped_ms = modified_ms(".kafka_cleanshutdown");
+    while std::fs::write(folder.path().join("clock"), "tick").is_ok() && modified_ms("clock") <= stopped_ms {}
+    let dirs = open();
+    let config_of = &|_: &_| Arc::default();
+    dirs.load(&Loading { config_of, except: &metadata(), threads: 2, now_ms: stopped_ms + 3000 }).unwrap();
+    let write = |number, value| {
+        log(&dirs, number).append_as_leader(&[batch(5000, &[value])], LeaderAppend::client(9, 0)).unwrap();
+    };
+    // Only the modification time tells of this change, since the segment gets its old size.
+    log(&dirs, 0).truncate_to(0, 0).unwrap();
+    write(0, "other");
+    write(1, "more");
+    log(&dirs, 2).truncate_fully_and_start_at(20, 20, 0).unwrap();
+    log(&dirs, 3).advance_log_start(4);
+    assert!(log(&dirs, 3).delete_old_segments(0).unwrap().count > 0);
+    write(6, "first");
+    drop(dirs);
+
+    let start = || {
+        let dirs = open();
+        let summarized = load(&dirs, 2).summarized;
+        (seen(&dirs), summarized)
+    };
+    let is_supported = RealDisk.syncs_volumes() && RealDisk.boot_id().is_some();
+    let (first, second) = (start(), start());
+    assert_eq!(first.1, if is_supported { MANY_LOGS - 5 } else { 0 });
+    assert!(first.0[0].contains("other"), "{}", first.0[0]);
+    assert_eq!(first, second);
+    let _ = std::fs::remove_file(folder.path().join(".klamm_log_summaries"));
+    assert_eq!(start(), (first.0, 0));
+}
+
+#[test]
+fn a_kill_recovers_logs_whose_modification_time_may_come_again() {
+    let folder = tempfile::tempdir().unwrap();
+    let open = || formatted_on(Arc::new(RealDisk), &[folder.path().to_str().unwrap()]);
+    fill(open()).close(1, 2).unwrap();
+    load(&open(), 2);
+    assert_eq!(load(&open(), 2).summarized, 0);
 }
 
 #[test]

@@ -162,6 +162,10 @@ impl Disk for ReserveDisk {
     fn many_logs(&self) -> usize {
         self.0.disk.many_logs()
     }
+
+    fn boot_id(&self) -> Option<u128> {
+        self.0.disk.boot_id()
+    }
 }
 
 #[derive(Debug)]

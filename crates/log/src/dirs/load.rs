@@ -82,7 +82,7 @@ impl LogDirs {
         let mut directories: Vec<_> = self.online().collect();
         directories.sort_by_key(|directory| directory.path());
         for directory in directories {
-            let found = self.folders_of(directory, loading.except);
+            let found = self.folders_of(directory, loading);
             folders.extend(self.on(directory, found).unwrap_or_default());
         }
         let outcomes = in_parallel(&folders, loading.threads, |folder| self.load_folder(folder, loading));
@@ -126,10 +126,10 @@ impl LogDirs {
     fn folders_of(
         &self,
         directory: &Arc<LogDirectory>,
-        except: &TopicPartition,
+        &Loading { except, now_ms, .. }: &Loading<'_>,
     ) -> Result<Vec<Folder>, StorageError> {
         directory.begin(&*self.disk)?;
-        let mut summaries = self.take_summaries(directory)?;
+        let mut summaries = self.take_summaries(directory, now_ms)?;
         let names = directory.folders(&*self.disk)?.into_iter();
         let mut names: Vec<_> = names.filter_map(|name| Some((parse_folder_name(&name)?, name))).collect();
         // Logs that lie in memory in this order are visited faster.

@@ -136,7 +136,7 @@ impl LogDirs {
         // The next start has to look at a log that failed, since what it has on the disk contradicts itself,
         // and at one that misses records.
         if logs.iter().any(|log| log.is_failed() || log.first_missing_offset().is_some()) {
-            return Ok(());
+            return self.remove_summaries(directory);
         }
         directory.end(&*self.disk, broker_epoch)?;
         // A summary also vouches for `partition.metadata`, which only the sync of the volume covers.

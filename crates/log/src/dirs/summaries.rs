@@ -1,10 +1,13 @@
 //! `.klamm_log_summaries`: the summaries of a directory's logs, written by a clean stop with many of them.
 //!
 //! The file spares the next start from reading five files of each partition. It names the clean stop that it
-//! belongs to, so it is ignored after Kafka or an older Klamm has run on the directory. A start removes it. A
-//! missing or damaged file costs only time.
+//! belongs to, so it is ignored after Kafka or an older Klamm has run on the directory. A missing or damaged file
+//! costs only time.
 //!
-//! Layout: a CRC-32C of the rest, the version, the stop, then for each log its folder's name and its summary.
+//! A start writes it anew in the name of the machine's boot. If the process is then killed, the next start
+//! recovers only the logs that have changed. After a loss of power, modification times prove nothing.
+//!
+//! Layout: a CRC-32C of the rest, the [`Validity`], then for each log its folder's name and its summary.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -19,13 +22,29 @@ use crate::error::StorageError;
 use crate::log::{Log, LogOpening};
 
 const SUMMARIES_FILE: &str = ".klamm_log_summaries";
-const VERSION: i16 = 0;
+/// The coarsest modification times of common file systems. A change within that time of the last may not show.
+const TIMESTAMP_STEP_MS: i64 = 2000;
 
 /// Summaries by the name of their folder.
 pub(super) type Summaries = HashMap<String, Vec<u8>>;
 
-/// A clean stop: the broker's epoch, and when the stop was marked as clean.
-type Stop = (i64, i64);
+/// The start for which a file counts.
+#[derive(Clone, Copy)]
+enum Validity {
+    /// The one after a clean stop, by the broker's epoch and the time at which the stop was marked as clean.
+    Stop(i64, i64),
+    /// Any that follows a crash while the machine has this boot id.
+    Boot(u128),
+}
+
+impl Validity {
+    fn fields(self) -> (i16, i64, i64) {
+        match self {
+            Self::Stop(broker_epoch, marked_ms) => (0, broker_epoch, marked_ms),
+            Self::Boot(id) => (1, (id >> 64) as i64, id as i64),
+        }
+    }
+}
 
 impl LogDirs {
     /// Writes the file, after the stop was marked as clean. Leaves the room that a start needs.
@@ -34,26 +53,53 @@ impl LogDirs {
         let mut replicas = Vec::new();
         self.visit_replicas(directory, |name, replica| replicas.push((name.to_string(), replica.clone())));
         let entries = in_parallel(&replicas, threads, |(name, replica)| entry(name, replica));
-        let bytes = encode((broker_epoch, marked_ms), entries.into_iter().flatten());
+        let validity = Validity::Stop(broker_epoch, marked_ms);
+        self.store_summaries(directory, &encode(validity, entries.into_iter().flatten()), true);
+    }
+
+    fn store_summaries(&self, directory: &LogDirectory, bytes: &[u8], sync: bool) {
         let room = self.disk.space(directory.path()).map_or(0, |space| space.usable_bytes);
         let path = directory.path().join(SUMMARIES_FILE);
         if bytes.len() as u64 <= room.saturating_sub(ROOM_BYTES_MIN).min(SUMMARIES_BYTES_MAX)
-            && let Err(error) = disk::replace_file(&*self.disk, &path, &bytes, true)
+            && let Err(error) = disk::replace_file(&*self.disk, &path, bytes, sync)
         {
             tracing::warn!("cannot write {}: {error}; the next start is slower", path.display());
         }
     }
 
-    /// Removes the file. Returns its summaries if they belong to the last stop.
-    pub(super) fn take_summaries(&self, directory: &LogDirectory) -> Result<Summaries, StorageError> {
+    /// Returns the summaries that count for this start, and leaves those that may count after a crash.
+    pub(super) fn take_summaries(
+        &self,
+        directory: &LogDirectory,
+        now_ms: i64,
+    ) -> Result<Summaries, StorageError> {
         let path = directory.path().join(SUMMARIES_FILE);
         let bytes = disk::read_file(&*self.disk, &path, SUMMARIES_BYTES_MAX).unwrap_or_default();
-        match self.disk.remove(&path) {
-            Err(error) if !is_missing(&error) => return Err(StorageError::new("remove", &path, error)),
-            _ => {}
+        let boot = self.disk.boot_id().map(Validity::Boot);
+        if !directory.was_clean()
+            && let Some(summaries) = boot.and_then(|boot| decode(&bytes, boot))
+        {
+            return Ok(summaries);
         }
+        self.remove_summaries(directory)?;
         let stop = directory.previous_broker_epoch().zip(directory.stopped_ms());
-        Ok(stop.and_then(|stop| decode(&bytes, stop)).unwrap_or_default())
+        let stop = stop.map(|(broker_epoch, marked_ms)| Validity::Stop(broker_epoch, marked_ms));
+        let Some(summaries) = stop.and_then(|stop| decode(&bytes, stop)) else { return Ok(Summaries::new()) };
+        if let Some(boot) = boot {
+            let settled = summaries.iter().filter(|(_, summary)| is_settled(summary, now_ms));
+            let entries = settled.filter_map(|(name, summary)| named(name, summary));
+            self.store_summaries(directory, &encode(boot, entries), false);
+        }
+        Ok(summaries)
+    }
+
+    /// Has the next start read every log.
+    pub(super) fn remove_summaries(&self, directory: &LogDirectory) -> Result<(), StorageError> {
+        let path = directory.path().join(SUMMARIES_FILE);
+        match self.disk.remove(&path) {
+            Err(error) if !is_missing(&error) => Err(StorageError::new("remove", &path, error)),
+            _ => Ok(()),
+        }
     }
 
     /// `None` if the summary does not fit the folder any more.
@@ -71,20 +117,33 @@ impl LogDirs {
 }
 
 fn entry(name: &str, replica: &Replica) -> Option<Vec<u8>> {
-    let (mut entry, mut summary) = (Writer::new(), Writer::new());
+    let mut summary = Writer::new();
     summary.uuid(replica.topic_id?);
     replica.log.summarize(&mut summary)?;
+    named(name, summary.as_bytes())
+}
+
+fn named(name: &str, summary: &[u8]) -> Option<Vec<u8>> {
+    let mut entry = Writer::new();
     entry.string(true, name).ok()?;
-    entry.bytes(true, summary.as_bytes()).ok()?;
+    entry.bytes(true, summary).ok()?;
     Some(entry.into_bytes())
 }
 
-fn encode(stop: Stop, entries: impl Iterator<Item = Vec<u8>>) -> Vec<u8> {
+/// Whether each change of the log from now on gives it another modification time than its summary has.
+fn is_settled(summary: &[u8], now_ms: i64) -> bool {
+    let mut r = Reader::new(summary);
+    let changed_ms = r.uuid().ok().and_then(|_| Log::summary_changed_ms(&mut r));
+    changed_ms.is_some_and(|changed_ms| changed_ms < now_ms.saturating_sub(TIMESTAMP_STEP_MS))
+}
+
+fn encode(validity: Validity, entries: impl Iterator<Item = Vec<u8>>) -> Vec<u8> {
     let mut out = Writer::new();
     out.u32(0);
-    out.i16(VERSION);
-    out.i64(stop.0);
-    out.i64(stop.1);
+    let (kind, first, second) = validity.fields();
+    out.i16(kind);
+    out.i64(first);
+    out.i64(second);
     entries.for_each(|entry| out.raw(&entry));
     let mut bytes = out.into_bytes();
     let (crc, rest) = bytes.split_at_mut(size_of::<u32>());
@@ -92,10 +151,10 @@ fn encode(stop: Stop, entries: impl Iterator<Item = Vec<u8>>) -> Vec<u8> {
     bytes
 }
 
-fn decode(bytes: &[u8], stop: Stop) -> Option<Summaries> {
+fn decode(bytes: &[u8], validity: Validity) -> Option<Summaries> {
     let mut r = Reader::new(bytes);
     let is_intact = r.u32().ok()? == crc32c::crc32c(r.remaining());
-    if !is_intact || r.i16().ok()? != VERSION || (r.i64().ok()?, r.i64().ok()?) != stop {
+    if !is_intact || (r.i16().ok()?, r.i64().ok()?, r.i64().ok()?) != validity.fields() {
         return None;
     }
     let mut entries = Vec::new();
@@ -111,13 +170,20 @@ mod tests {
 
     #[test]
     fn only_the_whole_file_of_the_last_stop_counts() {
-        let bytes = encode((3, 99), [b"\x04t-0\x03ab".to_vec()].into_iter());
-        assert_eq!(decode(&bytes, (3, 99)), Some([("t-0".to_owned(), b"ab".to_vec())].into()));
-        assert_eq!((decode(&bytes, (4, 99)), decode(&bytes, (3, 100))), (None, None));
+        let bytes = encode(Validity::Stop(3, 99), [b"\x04t-0\x03ab".to_vec()].into_iter());
+        assert_eq!(decode(&bytes, Validity::Stop(3, 99)), Some([("t-0".to_owned(), b"ab".to_vec())].into()));
+        assert_eq!(
+            (decode(&bytes, Validity::Stop(4, 99)), decode(&bytes, Validity::Stop(3, 100))),
+            (None, None)
+        );
+        assert_eq!(decode(&bytes, Validity::Boot(3 << 64 | 99)), None);
         for bit in 0..bytes.len() * 8 {
             let mut flipped = bytes.clone();
             flipped[bit / 8] ^= 1 << (bit % 8);
-            assert_eq!((decode(&flipped, (3, 99)), decode(&bytes[..bit / 8], (3, 99))), (None, None));
+            assert_eq!(
+                (decode(&flipped, Validity::Stop(3, 99)), decode(&bytes[..bit / 8], Validity::Stop(3, 99))),
+                (None, None)
+            );
         }
     }
 }

@@ -77,6 +77,12 @@ pub trait Disk: Send + Sync + fmt::Debug {
     fn many_logs(&self) -> usize {
         crate::bounds::MANY_LOGS
     }
+
+    /// Returns a number that is new after each start of the machine, if the system has one. While it stays,
+    /// nothing that was written has been lost with the power.
+    fn boot_id(&self) -> Option<u128> {
+        None
+    }
 }
 
 /// An open file, shareable between threads.

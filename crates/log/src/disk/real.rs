@@ -127,6 +127,11 @@ impl Disk for RealDisk {
     fn open_files_max(&self) -> u64 {
         rustix::process::getrlimit(rustix::process::Resource::Nofile).current.unwrap_or(u64::MAX)
     }
+
+    fn boot_id(&self) -> Option<u128> {
+        let text = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
+        u128::from_str_radix(&text.trim().replace('-', ""), 16).ok()
+    }
 }
 
 #[derive(Debug)]

@@ -64,6 +64,11 @@ impl Log {
         out.bytes(true, &snapshot::write(&state.producers))
     }
 
+    /// Returns when the folder or the last segment was last changed, by a summary.
+    pub(crate) fn summary_changed_ms(summary: &mut Reader<'_>) -> Option<i64> {
+        Some(summary.varlong().ok()?.max(summary.varlong().ok()?))
+    }
+
     /// Opens a log without reading its files. `None` if the folder has changed since the summary was made.
     pub(crate) fn from_summary(
         disk: Arc<dyn Disk>,
