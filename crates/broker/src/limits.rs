@@ -129,8 +129,9 @@ pub(crate) const CONTROLLED_SHUTDOWN_PARTITIONS_PER_MS: usize = 50;
 /// the connection.
 pub(crate) const PEER_FRAME_BYTES_MAX: usize = i32::MAX as usize;
 
-/// Connections to one other node that rest. At the bound the one that rests longest is closed.
-pub(crate) const PEER_CONNECTIONS_IDLE_MAX: usize = 4;
+/// Connections to one other node that rest. At the bound the one that rests longest is closed. Transactions and
+/// share groups have dozens of requests under way at once, and a lower bound would have them dial all the time.
+pub(crate) const PEER_CONNECTIONS_IDLE_MAX: usize = 64;
 
 /// Other nodes to which connections rest. At the bound those to one of them are closed.
 pub(crate) const PEERS_IDLE_MAX: usize = 256;

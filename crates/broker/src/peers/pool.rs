@@ -29,6 +29,12 @@ struct Idle {
     since: Instant,
 }
 
+impl Idle {
+    fn is_fresh(&self) -> bool {
+        self.since.elapsed() < Duration::from_millis(PEER_CONNECTION_IDLE_MS_MAX)
+    }
+}
+
 impl Peers {
     /// No connections yet. `client_id` is how this node names itself.
     pub(crate) fn new(environment: Environment, dialer: Arc<Dialer>, client_id: String) -> Self {
@@ -69,8 +75,7 @@ impl Peers {
         let mut idle = self.idle.lock();
         let links = idle.get_mut(address)?;
         while let Some(mut resting) = links.pop_back() {
-            let is_fresh = resting.since.elapsed() < Duration::from_millis(PEER_CONNECTION_IDLE_MS_MAX);
-            if is_fresh && !resting.link.is_stale() {
+            if resting.is_fresh() && !resting.link.is_stale() {
                 return Some(resting.link);
             }
         }
@@ -86,7 +91,7 @@ impl Peers {
         }
         let links = idle.entry(address).or_default();
         links.push_back(Idle { link, since: Instant::now() });
-        if links.len() > PEER_CONNECTIONS_IDLE_MAX {
+        while links.len() > PEER_CONNECTIONS_IDLE_MAX || links.front().is_some_and(|it| !it.is_fresh()) {
             links.pop_front();
         }
     }
