@@ -1,6 +1,8 @@
 //! The typed values of settings in the metadata. The metadata has their text as it came, blanks and all, so
 //! nothing else compares or parses that text.
 
+use std::sync::LazyLock;
+
 use klamm_config::setting::Scope;
 use klamm_config::value::{InvalidValue, Value};
 use klamm_config::{GroupConfig, Layers, TopicConfig, Values, table};
@@ -21,8 +23,13 @@ pub(crate) fn of_topic(image: &MetadataImage, topic: &str, layers: &Layers) -> T
 
 /// Returns what is set for a group. A value that is not valid is logged.
 pub(crate) fn of_group(image: &MetadataImage, group_id: &str) -> Result<GroupConfig, InvalidValue> {
-    let resource = ConfigResource { kind: ConfigResourceType::Group, name: group_id.into() };
-    GroupConfig::new(&stored(image, &resource))
+    // Every heartbeat and share fetch comes here, and most groups have no setting.
+    static UNSET: LazyLock<Option<GroupConfig>> = LazyLock::new(|| GroupConfig::new(&Values::default()).ok());
+    let stored = stored(image, &ConfigResource { kind: ConfigResourceType::Group, name: group_id.into() });
+    if let Some(unset) = UNSET.as_ref().filter(|_| stored.is_empty()) {
+        return Ok(unset.clone());
+    }
+    GroupConfig::new(&stored)
         .inspect_err(|error| tracing::error!("group {group_id:?}: {error}; set it again or delete it"))
 }
 
