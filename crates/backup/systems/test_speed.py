@@ -15,7 +15,7 @@ import time
 from confluent_kafka import Producer
 from nodes import Case
 
-RUNS = 3
+RUNS = 5
 SHARE_MIN = 0.5
 MEMORY_MIB_MAX = 256
 
