@@ -5,6 +5,7 @@ mod coordinators;
 mod directories;
 mod envelopes;
 mod franz_go;
+mod hanging_fetchers;
 mod membership;
 mod network;
 pub(crate) mod nodes;

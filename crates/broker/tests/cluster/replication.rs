@@ -1,20 +1,17 @@
 //! Records on three brokers: acknowledged ones outlive their leader, and replicas become equal again.
 
 use std::collections::BTreeSet;
-use std::sync::mpsc::channel;
-use std::sync::{Arc, Mutex};
 
+use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
-use klamm_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use klamm_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use klamm_protocol::messages::{
-    AlterPartitionReassignmentsRequest, CreateTopicsRequest, DeleteRecordsRequest, UnregisterBrokerRequest,
+    AlterPartitionReassignmentsRequest, DeleteRecordsRequest, UnregisterBrokerRequest,
 };
-use klamm_protocol::{ApiKey, ErrorCode, Reader, header};
 
-use crate::cluster::nodes::{Cluster, Role, eventually};
+use crate::cluster::nodes::eventually;
 use crate::cluster::replicated::{ALL, LEADER, Replicated};
 
 #[test]
@@ -267,45 +264,4 @@ fn a_leader_that_was_unregistered_follows_when_it_is_registered_again() {
         replicated.leader(old) == old || refused == Err(ErrorCode::NOT_LEADER_OR_FOLLOWER),
         "{refused:?}"
     );
-}
-
-/// The dial may have begun while the leader was cut off. Its timeout would cost the follower the new ISR.
-#[test]
-fn a_follower_gives_up_a_hanging_dial_for_a_new_partition() {
-    let cluster = Cluster::started_with(&[Role::Both, Role::Broker], &["replica.socket.timeout.ms=3600000"]);
-    eventually("all brokers are alive", || cluster.alive(1) == [1, 2]);
-    let (hold, held) = channel();
-    let (hold, requests) = (Arc::new(Mutex::new(Some(hold))), Arc::new(Mutex::new(Vec::new())));
-    let passed = requests.clone();
-    cluster.intercept_broker(1, move |request| {
-        let Ok((api, header)) = header::decode_request(&mut Reader::new(request)) else { return };
-        if header.client_id.as_deref() != Some("broker-2-fetcher") {
-            return;
-        }
-        let first = hold.lock().unwrap().take();
-        match first {
-            Some(hold) => {
-                let (release, released) = channel::<()>();
-                hold.send(release).unwrap();
-                let _ = released.recv();
-            }
-            None => passed.lock().unwrap().push(api),
-        }
-    });
-    let create = |name: &'static str| {
-        let assignments = vec![CreatableReplicaAssignment { partition_index: 0, broker_ids: vec![1, 2] }];
-        let topic = CreatableTopic {
-            name: name.into(),
-            num_partitions: -1,
-            replication_factor: -1,
-            assignments,
-            ..CreatableTopic::default()
-        };
-        let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, ..Default::default() };
-        assert_eq!(cluster.ask(1, &request, 7).topics[0].error_code, ErrorCode::NONE);
-    };
-    create("first");
-    let _hanging = held.recv().unwrap();
-    create("second");
-    eventually("the follower fetches", || requests.lock().unwrap().contains(&ApiKey::Fetch));
 }
