@@ -1,5 +1,6 @@
 //! The command line.
 
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 
 use clap::Parser;
@@ -36,9 +37,13 @@ pub(crate) struct Arguments {
     except: Vec<String>,
 
     /// Large amounts: a million records each way with each codec, twenty kills, a million malformed frames,
-    /// the tests of clients that have to be built
+    /// the tests of clients that have to be built, Flink, Spark, Spring Kafka and Debezium
     #[arg(long)]
     pub(crate) full: bool,
+
+    /// So many checks at a time. Checks that overload a node or depend on time still run alone
+    #[arg(long, value_name = "N", default_value = "1")]
+    pub(crate) jobs: NonZeroUsize,
 
     /// What checks there are
     #[arg(long)]

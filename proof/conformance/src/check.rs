@@ -39,6 +39,8 @@ pub(crate) enum Needs {
     Broker,
     /// The broker's program, to start, stop and kill nodes of its own.
     Program,
+    /// The same, with no other check beside it: it fills the processors, or its results depend on time.
+    Machine,
 }
 
 /// Why a check did not pass.

@@ -24,6 +24,7 @@ mod clients;
 mod nodes;
 mod peers;
 mod program;
+mod schedule;
 mod scorecard;
 mod stage;
 mod subject;
@@ -61,10 +62,11 @@ fn run(arguments: &Arguments) -> Result<bool, Box<dyn Error>> {
     let earlier = arguments.rest_from.iter().map(|path| read_earlier(path)).collect::<Result<Vec<_>, _>>()?;
     let peers = Peers::new();
     let transcripts = path::absolute(&arguments.transcripts)?;
-    let run = Run { peers: &peers, is_full: arguments.full, transcripts: &transcripts };
+    let run =
+        Run { peers: &peers, is_full: arguments.full, jobs: arguments.jobs.get(), transcripts: &transcripts };
     let mut card = Scorecard::new(&checks);
     for subject in subjects(arguments)? {
-        card.add(subject.name(), subject.run(&checks, &run, &say)?);
+        card.add(subject.name(), subject.run(&checks, &run, say)?);
     }
     let card = card.with_rest_from(&all, &earlier);
     report(arguments, &card)?;

@@ -2,7 +2,10 @@
 
 use std::fs;
 use std::io;
+use std::panic::resume_unwind;
 use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread;
 use std::time::Instant;
 
 use tempfile::TempDir;
@@ -10,6 +13,7 @@ use tempfile::TempDir;
 use crate::check::{Check, Fault, Needs, Verdict};
 use crate::nodes::{Node, NodeFolder, Software};
 use crate::peers::Peers;
+use crate::schedule::{Schedule, Series};
 use crate::scorecard::{Outcome, Score, progress};
 use crate::stage::Stage;
 use crate::transcript::Transcript;
@@ -26,9 +30,14 @@ pub(crate) enum Subject {
 pub(crate) struct Run<'a> {
     pub(crate) peers: &'a Peers,
     pub(crate) is_full: bool,
+    /// How many checks run at a time.
+    pub(crate) jobs: usize,
     /// The folder for transcripts.
     pub(crate) transcripts: &'a Path,
 }
+
+/// Prints a text in one piece.
+type Say = fn(&str) -> io::Result<()>;
 
 /// The node that serves all checks that need only an address.
 struct Shared {
@@ -45,18 +54,33 @@ impl Subject {
         }
     }
 
-    /// Runs the checks in order, `say`ing how each went.
-    pub(crate) fn run(
-        &self,
-        checks: &[&Check],
-        run: &Run<'_>,
-        say: &dyn Fn(&str) -> io::Result<()>,
-    ) -> io::Result<Vec<Score>> {
+    /// Runs the checks, `say`ing how each went. Returns the scores in the order of the checks.
+    pub(crate) fn run(&self, checks: &[&Check], run: &Run<'_>, say: Say) -> io::Result<Vec<Score>> {
+        let Schedule { together, alone } = Schedule::new(checks, run.jobs);
+        let next = AtomicUsize::new(0);
+        let work = || -> io::Result<Vec<(usize, Score)>> {
+            let mut scores = Vec::new();
+            while let Some(series) = together.get(next.fetch_add(1, Ordering::Relaxed)) {
+                scores.extend(self.run_series(series, run, say)?);
+            }
+            Ok(scores)
+        };
+        let done: io::Result<Vec<_>> = thread::scope(|scope| {
+            let workers: Vec<_> = (0..run.jobs).map(|_| scope.spawn(work)).collect();
+            workers.into_iter().map(|it| it.join().unwrap_or_else(|panic| resume_unwind(panic))).collect()
+        });
+        let mut scores = done?.concat();
+        scores.extend(self.run_series(&alone, run, say)?);
+        scores.sort_by_key(|(row, _)| *row);
+        Ok(scores.into_iter().map(|(_, score)| score).collect())
+    }
+
+    fn run_series(&self, series: &Series<'_>, run: &Run<'_>, say: Say) -> io::Result<Vec<(usize, Score)>> {
         let folder = run.transcripts.join(self.name().to_lowercase().replace([' ', ':'], "-"));
         fs::create_dir_all(&folder)?;
         let mut shared = None;
         let mut scores = Vec::new();
-        for check in checks {
+        for &(row, check) in series {
             let transcript = Transcript::create(folder.join(check.full_name().replace('/', "-") + ".txt"))?;
             let start = Instant::now();
             let mut figures = Vec::new();
@@ -64,7 +88,7 @@ impl Subject {
             let transcript = transcript.path().to_owned();
             let score = Score { outcome, took: start.elapsed(), figures, transcript };
             say(&progress(&self.name(), check, &score))?;
-            scores.push(score);
+            scores.push((row, score));
         }
         Ok(scores)
     }
@@ -88,10 +112,10 @@ impl Subject {
                 }
                 shared.as_ref().map_or("", |shared| &shared.address)
             }
-            Needs::Program if software.is_none() => {
+            Needs::Program | Needs::Machine if software.is_none() => {
                 return Err(Fault::Skipped("it starts and kills nodes of its own".to_owned()));
             }
-            Needs::Program => "",
+            Needs::Program | Needs::Machine => "",
         };
         let stage = Stage::new(check, bootstrap, software, run.peers, run.is_full, transcript)?;
         let verdict = (check.run)(&stage);

@@ -17,6 +17,12 @@ def fail(expected, came):
     sys.exit(1)
 
 
+def skip(reason):
+    """Ends the script because this machine lacks something."""
+    print(json.dumps({"skipped": str(reason)[:2000]}))
+    sys.exit(1)
+
+
 def wait(what, holds, seconds=90):
     """Ends the script unless it holds within this time."""
     deadline = time.monotonic() + seconds

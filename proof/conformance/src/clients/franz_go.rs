@@ -10,8 +10,8 @@ use crate::stage::Stage;
 
 pub(crate) const CHECKS: &[Check] = &[
     Check::new("franz-go", "kgo-tests", Needs::Broker, kgo_tests),
-    Check::new("franz-go", "kgo-tests-on-three", Needs::Program, kgo_tests_on_three),
-    Check::new("franz-go", "kgo-tests-through-kills", Needs::Program, kgo_tests_through_kills),
+    Check::new("franz-go", "kgo-tests-on-three", Needs::Machine, kgo_tests_on_three),
+    Check::new("franz-go", "kgo-tests-through-kills", Needs::Machine, kgo_tests_through_kills),
 ];
 
 /// All but two of SCRAM and one for brokers that do not advertise Produce v2. Others would skip

@@ -4,6 +4,7 @@ use crate::check::Check;
 
 mod confluent;
 mod coordinators;
+mod engines;
 mod folders;
 mod franz_go;
 mod hostile;
@@ -32,6 +33,7 @@ pub(crate) fn all() -> Vec<Check> {
         monitoring::CHECKS,
         registry::CHECKS,
         streams::CHECKS,
+        engines::CHECKS,
         folders::CHECKS,
         sigkill::CHECKS,
         tiered::CHECKS,

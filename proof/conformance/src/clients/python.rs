@@ -21,8 +21,16 @@ pub(super) fn script(stage: &Stage<'_>, name: &str, source: &str, args: &[&str])
 
 /// Runs it to its end; what it printed. A failed expectation is the check's.
 pub(super) fn run(stage: &Stage<'_>, name: &str, source: &str, args: &[&str]) -> Verdict<String> {
-    let output = stage.run_to_any_end(&mut script(stage, name, source, args)?, "")?;
+    finish(stage, name, &mut script(stage, name, source, args)?)
+}
+
+/// The same for a command that [`script`] has returned.
+pub(super) fn finish(stage: &Stage<'_>, name: &str, script: &mut Command) -> Verdict<String> {
+    let output = stage.run_to_any_end(script, "")?;
     let last = output.stdout.lines().last().and_then(|line| serde_json::from_str::<Value>(line).ok());
+    if let Some(reason) = last.as_ref().and_then(|last| last["skipped"].as_str()) {
+        return Err(Fault::Skipped(reason.to_owned()));
+    }
     match last.as_ref().and_then(|last| Some((last["expected"].as_str()?, last["came"].as_str()?))) {
         Some((expected, came)) => Err(Fault::failed(expected, came)),
         None => Ok(output.successful(name)?.stdout),

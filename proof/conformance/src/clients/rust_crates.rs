@@ -10,7 +10,7 @@ use crate::peers::{Crate, EXECUTABLES};
 use crate::stage::Stage;
 
 pub(crate) const CHECKS: &[Check] = &[
-    Check::new("rdkafka", "own-tests", Needs::Program, rdkafka),
+    Check::new("rdkafka", "own-tests", Needs::Machine, rdkafka),
     Check::new("rskafka", "own-tests", Needs::Program, rskafka),
 ];
 

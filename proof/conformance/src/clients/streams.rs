@@ -14,6 +14,7 @@ use klamm_peers::streams;
 
 use crate::check::{Check, Fault, Needs, Verdict, expect, expect_all, rows};
 use crate::nodes::tail;
+use crate::peers::QUICK_JVM;
 use crate::program::{self, End};
 use crate::stage::Stage;
 
@@ -91,7 +92,7 @@ fn in_one_group(stage: &Stage<'_>) -> Verdict {
 }
 
 fn java() -> Verdict<Command> {
-    streams::java(&["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]).map_err(Fault::Skipped)
+    streams::java(QUICK_JVM).map_err(Fault::Skipped)
 }
 
 struct WordCount<'w> {

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use super::{Node, NodeFolder, Plan, Software, format_with, free_ports};
 use crate::check::{Fault, Verdict};
-use crate::peers::Peers;
+use crate::peers::{Peers, QUICK_JVM};
 
 /// What a node of a cluster is made of: its software, its `process.roles`.
 pub(crate) type Member<'a> = (&'a Software, &'a str);
@@ -125,7 +125,7 @@ impl<'a> Cluster<'a> {
     /// Starts all nodes at once: the first may wait for a majority before it listens.
     pub(crate) fn start_all(&mut self) -> Verdict {
         for member in &mut self.members {
-            member.node = Some(member.software.launch(&member.folder, self.peers)?);
+            member.node = Some(member.software.launch(&member.folder, self.peers, QUICK_JVM)?);
         }
         for member in &mut self.members {
             if let Some(node) = &mut member.node {

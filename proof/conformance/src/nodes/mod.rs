@@ -9,7 +9,7 @@ use std::time::Duration;
 use klamm_peers::launcher::{self, Process};
 
 use crate::check::{Fault, Verdict};
-use crate::peers::Peers;
+use crate::peers::{Peers, QUICK_JVM, java};
 use crate::program::{self, End};
 
 mod cluster;
@@ -42,20 +42,29 @@ impl Software {
 
     /// Runs a node there until it accepts connections. Kafka's storage is formatted first where it is not.
     pub(crate) fn start(&self, folder: &NodeFolder, peers: &Peers) -> Verdict<Node> {
-        let mut node = self.launch(folder, peers)?;
+        self.start_with(folder, peers, QUICK_JVM)
+    }
+
+    /// The same for a node that is going to be overloaded. Kafka's JVM keeps its defaults, to do its best.
+    pub(crate) fn start_for_overload(&self, folder: &NodeFolder, peers: &Peers) -> Verdict<Node> {
+        self.start_with(folder, peers, &[])
+    }
+
+    fn start_with(&self, folder: &NodeFolder, peers: &Peers, jvm: &[&str]) -> Verdict<Node> {
+        let mut node = self.launch(folder, peers, jvm)?;
         node.wait_until_ready(folder)?;
         Ok(node)
     }
 
     /// The same without waiting.
-    fn launch(&self, folder: &NodeFolder, peers: &Peers) -> Verdict<Node> {
+    fn launch(&self, folder: &NodeFolder, peers: &Peers, jvm: &[&str]) -> Verdict<Node> {
         let mut command = match self {
             Self::Klamm(binary) => launcher::start_command(binary, &folder.settings()),
             Self::Kafka => {
                 if !folder.data().join("meta.properties").exists() {
                     format(folder, peers, &[])?;
                 }
-                let mut command = peers.broker_jvm("kafka.Kafka")?;
+                let mut command = java(peers.broker_jars()?, jvm, "kafka.Kafka");
                 // Kafka reads signing keys only from URLs that its JVM is given.
                 let allowed = "-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls=file://";
                 command.env("JDK_JAVA_OPTIONS", format!("{allowed}{}", folder.jwks().display()));

@@ -3,9 +3,9 @@
 //! Nothing of it is part of this repository. What cannot be had on this machine makes the checks that need it
 //! skip, with the reason.
 
-use std::cell::{OnceCell, RefCell};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
 use klamm_peers::jars::{self, Jars};
 use klamm_peers::{fetch_step, python};
@@ -15,20 +15,27 @@ use crate::program::Output;
 
 mod crates;
 mod go;
+mod maven;
 mod tool_server;
 
 pub(crate) use crates::{Crate, EXECUTABLES};
+pub(crate) use maven::Engine;
 use tool_server::ToolServer;
+
+/// Most JVMs of a run live for seconds, in which the optimising compiler costs more than it gains.
+pub(crate) const QUICK_JVM: &[&str] = &["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"];
 
 /// What has been found or fetched so far, each at most once in a run.
 pub(crate) struct Peers {
     folder: PathBuf,
-    kcat: OnceCell<Found>,
-    python: OnceCell<Found>,
-    franz_go: OnceCell<Found>,
-    broker_jars: OnceCell<Found>,
-    tool_jars: OnceCell<Found>,
-    tool_server: RefCell<Option<ToolServer>>,
+    kcat: OnceLock<Found>,
+    python: OnceLock<Found>,
+    franz_go: OnceLock<Found>,
+    broker_jars: OnceLock<Found>,
+    tool_jars: OnceLock<Found>,
+    idle_tool_servers: Mutex<Vec<ToolServer>>,
+    /// Two runs of pip in one environment would overwrite each other's files.
+    pip: Mutex<()>,
 }
 
 /// Where it is, or why it is not there.
@@ -39,12 +46,13 @@ impl Peers {
     pub(crate) fn new() -> Self {
         Self {
             folder: klamm_peers::folder(),
-            kcat: OnceCell::new(),
-            python: OnceCell::new(),
-            franz_go: OnceCell::new(),
-            broker_jars: OnceCell::new(),
-            tool_jars: OnceCell::new(),
-            tool_server: RefCell::new(None),
+            kcat: OnceLock::new(),
+            python: OnceLock::new(),
+            franz_go: OnceLock::new(),
+            broker_jars: OnceLock::new(),
+            tool_jars: OnceLock::new(),
+            idle_tool_servers: Mutex::default(),
+            pip: Mutex::default(),
         }
     }
 
@@ -55,6 +63,17 @@ impl Peers {
     /// A Python that can import `confluent_kafka`.
     pub(crate) fn python(&self) -> Verdict<&Path> {
         found(self.python.get_or_init(|| python::fetch(&self.folder)))
+    }
+
+    /// Adds packages to that Python.
+    pub(crate) fn add_to_python(&self, add: fn(&Path) -> Result<(), String>) -> Verdict {
+        let _alone = lock(&self.pip);
+        add(self.python()?).map_err(Fault::Skipped)
+    }
+
+    /// The folder of an engine's jars.
+    pub(crate) fn engine_jars(&self, engine: &Engine) -> Verdict<PathBuf> {
+        maven::fetch(&self.folder, engine).map_err(Fault::Skipped)
     }
 
     /// The folder of franz-go's package `kgo`, its tests built.
@@ -76,16 +95,16 @@ impl Peers {
         found(self.tool_jars.get_or_init(|| jars::fetch(&self.folder, &Jars::TOOLS)))
     }
 
-    /// Runs one of Kafka's tools, in the JVM that runs them all.
+    /// Runs one of Kafka's tools, in a JVM that is kept for the next one.
     pub(crate) fn run_tool(&self, class: &str, args: &[String], input: &[u8]) -> Verdict<Output> {
-        let mut slot = self.tool_server.borrow_mut();
-        let mut server = match slot.take() {
+        let idle = lock(&self.idle_tool_servers).pop();
+        let mut server = match idle {
             Some(server) => server,
             None => ToolServer::start(self.tool_jars()?)?,
         };
         match server.run(class, args, input)? {
             Some(output) => {
-                *slot = Some(server);
+                lock(&self.idle_tool_servers).push(server);
                 Ok(output)
             }
             None => Err(Fault::failed(format!("{class} to end"), server.last_words())),
@@ -94,13 +113,24 @@ impl Peers {
 
     /// A JVM of its own for a tool that ends it, or that is killed.
     pub(crate) fn tool_in_own_jvm(&self, class: &str) -> Verdict<Command> {
-        Ok(jars::java(self.tool_jars()?, class))
+        Ok(java(self.tool_jars()?, QUICK_JVM, class))
     }
 
     /// A class of the broker's jars in a JVM of its own.
     pub(crate) fn broker_jvm(&self, class: &str) -> Verdict<Command> {
-        Ok(jars::java(self.broker_jars()?, class))
+        Ok(java(self.broker_jars()?, QUICK_JVM, class))
     }
+}
+
+/// Returns a JVM with these options for a class of the jars in this folder.
+pub(crate) fn java(folder: &Path, options: &[&str], class: &str) -> Command {
+    let mut command = jars::jvm(folder, options);
+    command.arg(class);
+    command
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn found(found: &Found) -> Verdict<&Path> {

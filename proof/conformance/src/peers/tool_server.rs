@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
-use super::jars;
+use super::{QUICK_JVM, java};
 use crate::program::{End, Output};
 
 const SOURCE: &str = include_str!("ToolServer.java");
@@ -32,7 +32,7 @@ impl ToolServer {
         let folder = tempfile::tempdir()?;
         let source = folder.path().join("ToolServer.java");
         fs::write(&source, SOURCE)?;
-        let mut command = jars::java(jars, &source.to_string_lossy());
+        let mut command = java(jars, QUICK_JVM, &source.to_string_lossy());
         command.current_dir(folder.path());
         command.stderr(fs::File::create(folder.path().join("stderr"))?);
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;

@@ -10,7 +10,8 @@ use crate::stage::{Stage, full_class};
 
 const NODES: usize = 3;
 const TOPICS: [&str; 3] = ["input", "middle", "output"];
-const FIRE_TIME: Duration = Duration::from_secs(300);
+/// Five minutes of fire. On a busy machine it lasts longer, and has as many kills.
+const ROUNDS: usize = 20;
 /// A round starts two JVMs, so the next one begins no sooner.
 const ROUND_TIME_MIN: Duration = Duration::from_secs(15);
 const NUMBERS_PER_ROUND: usize = 2_000;
@@ -21,14 +22,14 @@ pub(super) fn under_fire(stage: &Stage<'_>) -> Verdict {
     let mut cluster = start(stage, NODES)?;
     let bootstrap = cluster.bootstrap();
     TOPICS.iter().try_for_each(|topic| create(stage, &bootstrap, topic))?;
-    let (begin, mut rounds, mut killed) = (Instant::now(), 0, 0);
-    while begin.elapsed() < FIRE_TIME {
-        let (round, node) = (Instant::now(), rounds % NODES + 1);
+    let mut killed = 0;
+    for round in 0..ROUNDS {
+        let (begin, node) = (Instant::now(), round % NODES + 1);
         numbers::produce(
             stage,
             &bootstrap,
             TOPICS[0],
-            rounds * NUMBERS_PER_ROUND..(rounds + 1) * NUMBERS_PER_ROUND,
+            round * NUMBERS_PER_ROUND..(round + 1) * NUMBERS_PER_ROUND,
         )?;
         let mut copiers = [copier(stage, &bootstrap, 0, 20)?, copier(stage, &bootstrap, 1, 10)?];
         copiers.iter_mut().try_for_each(|copier| copier.wait_for_lines(5))?;
@@ -38,7 +39,7 @@ pub(super) fn under_fire(stage: &Stage<'_>) -> Verdict {
             killed += usize::from(!copier.has_ended()?);
         }
         cluster.start(node)?;
-        thread::sleep(ROUND_TIME_MIN.saturating_sub(round.elapsed()));
+        thread::sleep(ROUND_TIME_MIN.saturating_sub(begin.elapsed()));
         wait_until_in_sync(stage, &bootstrap)?;
         let election = "--election-type preferred --all-topic-partitions";
         stage.tool_ending_somehow(
@@ -46,16 +47,15 @@ pub(super) fn under_fire(stage: &Stage<'_>) -> Verdict {
             &format!("--bootstrap-server {bootstrap} {election}"),
             "",
         )?;
-        rounds += 1;
     }
     expect(killed > 0, "copiers to be killed at work", || "all had ended".to_owned())?;
-    let count = rounds * NUMBERS_PER_ROUND;
+    let count = ROUNDS * NUMBERS_PER_ROUND;
     for link in 0..2 {
         let _copier = copier(stage, &bootstrap, link, 1_000)?;
         numbers::expect_copied(stage, &bootstrap, TOPICS[link + 1], count)?;
     }
     stage.report(format!(
-        "{count} numbers arrived once and in order through {rounds} kills of nodes and {killed} of copiers"
+        "{count} numbers arrived once and in order through {ROUNDS} kills of nodes and {killed} of copiers"
     ))
 }
 

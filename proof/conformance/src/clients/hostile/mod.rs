@@ -24,5 +24,5 @@ pub(crate) const CHECKS: &[Check] = &[
 ];
 
 const fn check(name: &'static str, run: fn(&Stage<'_>) -> Verdict) -> Check {
-    Check::new("hostile", name, Needs::Program, run)
+    Check::new("hostile", name, Needs::Machine, run)
 }

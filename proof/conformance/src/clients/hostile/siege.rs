@@ -46,7 +46,7 @@ impl<'a> Siege<'a> {
             stage.software.ok_or_else(|| Fault::Skipped("it watches a process of its own".to_owned()))?;
         let settings = [&[("auto.create.topics.enable", "false")], settings].concat();
         let folder = NodeFolder::create(stage.scratch().join("node"), &settings)?;
-        let node = software.start(&folder, stage.peers)?;
+        let node = software.start_for_overload(&folder, stage.peers)?;
         let memory = MemoryWatch::start(node.id());
         let topic = stage.own("numbered");
         let what = Numbered {

@@ -26,7 +26,7 @@ fn prometheus(stage: &Stage<'_>) -> Verdict {
 }
 
 fn opentelemetry(stage: &Stage<'_>) -> Verdict {
-    klamm_peers::python::add_opentelemetry(stage.peers.python()?).map_err(Fault::Skipped)?;
+    stage.peers.add_to_python(klamm_peers::python::add_opentelemetry)?;
     with_nodes(stage, 1, include_str!("collected.py")).map(drop)
 }
 

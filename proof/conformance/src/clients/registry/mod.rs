@@ -19,7 +19,7 @@ const GO_MODULE: &str = "module check\n\ngo 1.25\n\nrequire github.com/twmb/fran
 /// Avro, JSON Schema and Protobuf through a topic, both ways between Python and the command line.
 fn confluent_kafka(stage: &Stage<'_>) -> Verdict {
     let (_registry, url) = start(stage)?;
-    klamm_peers::python::add_serializers(stage.peers.python()?).map_err(Fault::Skipped)?;
+    stage.peers.add_to_python(klamm_peers::python::add_serializers)?;
     let args = [stage.bootstrap, &url, &stage.own("topic"), &stage.klamm()?];
     python::run(stage, "serializers.py", include_str!("serializers.py"), &args).map(drop)
 }
