@@ -91,9 +91,11 @@ impl GroupDriver {
         self.subscribe(shared);
         let revoke_at = self.go_on_giving_up(shared, events, now);
         let commit_at = self.auto_commit(shared, events, now);
+        self.hold_join(shared);
         for action in self.membership.poll(now) {
             self.carry_out(action, shared, events, now);
         }
+        self.hold_join(shared);
         self.publish_identity(shared);
         [poll_at, revoke_at, commit_at, self.membership.next_ms()].into_iter().flatten().min()
     }
@@ -106,6 +108,10 @@ impl GroupDriver {
             self.membership.subscribe(Vec::new());
         }
         self.membership.subscribe(if state.has_timed_out { Vec::new() } else { state.topics.clone() });
+    }
+
+    fn hold_join(&mut self, shared: &Shared) {
+        self.classic(|member| member.hold_join(shared.state.lock().has_unreported_loss()));
     }
 
     /// Notices when the application has not polled for too long.

@@ -399,6 +399,8 @@ impl Consumer {
         if let Some(notice) = state.notices.pop_front() {
             if matches!(notice, Ok(Event::Revoked(_))) {
                 state.revocation = Revocation::Taken;
+            }
+            if matches!(notice, Ok(Event::Revoked(_) | Event::Lost(_))) {
                 self.shared.wake.notify_one();
             }
             return Some(notice);

@@ -132,6 +132,7 @@ impl Shared {
                     state.revocation = Revocation::Done;
                     self.wake.notify_one();
                 }
+                Ok(Event::Revoked(_) | Event::Lost(_)) => self.wake.notify_one(),
                 Ok(_) => {}
                 Err(error) => return Some(Err(error)),
             }

@@ -135,6 +135,8 @@ pub(crate) struct Membership {
     is_finding: bool,
     /// A join or sync is on its way, even if what has happened since makes its answer void.
     is_request_sent: bool,
+    /// See [`Membership::hold_join`].
+    is_join_held: bool,
     is_counting: bool,
     is_heartbeat_sent: bool,
     heartbeat_due_ms: i64,
@@ -156,6 +158,7 @@ impl Membership {
             has_coordinator: false,
             is_finding: false,
             is_request_sent: false,
+            is_join_held: false,
             is_counting: false,
             is_heartbeat_sent: false,
             heartbeat_due_ms: 0,
@@ -211,10 +214,20 @@ impl Membership {
         }
     }
 
+    /// Puts a join off until the application knows of lost partitions, also of those that the next poll reports.
+    ///
+    /// A coordinator that restarts during a rebalance gives out the same generation again. A member that joined it
+    /// early would make a commit valid that the application has begun before the loss, and records would count twice.
+    pub(crate) fn hold_join(&mut self, has_unreported_loss: bool) {
+        self.is_join_held =
+            has_unreported_loss || self.pending.iter().any(|it| matches!(it, Action::Lost(_)));
+    }
+
     /// When [`Membership::poll`] has something to do even if nothing happens; `None` while it waits for a
     /// report.
     pub(crate) fn next_ms(&self) -> Option<i64> {
-        let is_due = matches!(self.phase, Phase::Unjoined | Phase::Syncing { request: Some(_), .. });
+        let is_due = (self.phase == Phase::Unjoined && !self.is_join_held)
+            || matches!(self.phase, Phase::Syncing { request: Some(_), .. });
         let request = (is_due && !self.is_request_sent).then_some(self.not_before_ms);
         let find = (!self.has_coordinator && !self.is_finding && self.needs_coordinator())
             .then_some(self.not_before_ms);
@@ -270,7 +283,7 @@ impl Membership {
             return None;
         }
         let request = match &mut self.phase {
-            Phase::Unjoined => {
+            Phase::Unjoined if !self.is_join_held => {
                 self.phase = Phase::Joining;
                 Some(Action::Join(self.join()))
             }

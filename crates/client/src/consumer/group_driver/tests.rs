@@ -86,6 +86,26 @@ async fn who_subscribes_again_joins_again() {
 }
 
 #[tokio::test]
+async fn a_member_joins_again_only_after_the_application_has_taken_the_loss() {
+    let given = [TopicPartition::new("t", 0)];
+    let mut member = Member::new();
+    member.consumer.subscribe(["t"]).expect("a group");
+    member.is_given(&given);
+    member.act();
+    assert!(matches!(member.consumer.try_next(), Some(Ok(Event::Assigned(_)))));
+    member.handle(GroupEvent::Heartbeat(Ok(ErrorCode::ILLEGAL_GENERATION)));
+    member.now += 1000;
+    let sent = member.requests.len();
+    member.act();
+    member.act();
+    assert_eq!((member.requests.len(), member.driver.membership.next_ms()), (sent, None));
+    assert!(matches!(member.consumer.try_next(), Some(Ok(Event::Lost(_)))));
+    member.is_given(&given);
+    member.act();
+    assert_eq!(member.consumer.assignment(), given);
+}
+
+#[tokio::test]
 async fn no_topics_are_no_subscription() {
     let mut member = Member::new();
     member.consumer.subscribe(["t"]).expect("a group");
