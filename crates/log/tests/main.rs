@@ -7,6 +7,7 @@ mod golden;
 mod log;
 mod machine;
 mod many;
+mod missing_indexes;
 mod model;
 mod moves;
 mod support;

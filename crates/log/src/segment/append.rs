@@ -182,7 +182,7 @@ impl Segment {
     /// The first append to a segment that was opened looks its largest timestamp up.
     fn load_max_timestamp(&self) -> Result<(), StorageError> {
         if self.max_timestamp.load().0 == UNKNOWN_TIMESTAMP {
-            let last = self.time_index.last()?;
+            let last = self.max_timestamp()?;
             self.max_timestamp.store(last.timestamp, last.offset);
         }
         Ok(())

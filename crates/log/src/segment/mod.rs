@@ -127,7 +127,13 @@ impl Segment {
         }
         // A segment that was finished has it in its last entry. It is not kept here, since only the writer
         // stores.
-        self.time_index.last()
+        let last = self.time_index.last()?;
+        // A start on a full disk leaves segments without indexes.
+        let is_missing = || self.time_index.file().handle().is_err_and(|error| error.is_not_found());
+        if last.timestamp < 0 && self.size() > 0 && is_missing() {
+            return self.largest_timestamp_in(self.size());
+        }
+        Ok(last)
     }
 
     /// The largest timestamp without a look-up, for [`Segment::existing`]: it may stand for "unknown".
