@@ -4,6 +4,7 @@ import contextlib
 import os
 import shlex
 import signal
+import socket
 import subprocess
 import sys
 from pathlib import Path
@@ -11,6 +12,11 @@ from pathlib import Path
 from programs import until
 
 BASH = ["bash", "-euo", "pipefail", "-c"]
+
+
+def is_default_port_free():
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", 9092)) != 0
 
 
 class Terminal:
@@ -47,6 +53,9 @@ class Terminal:
 
     def serve(self, script, brokers=1):
         """Starts a script, and returns it once the cluster at the default address is healthy."""
+        if all(job.process.poll() is not None for job in self.jobs):
+            # The nodes of an earlier test's `klamm cluster dev` stop by themselves, which takes a moment.
+            until("a free port", is_default_port_free, 60, pause=0.1)
         job = self.start(script)
         until("a healthy cluster", lambda: self.run(f"klamm cluster health --brokers {brokers}"), 60)
         return job
