@@ -211,10 +211,18 @@ impl Model {
     pub(super) fn may_copy(&self, item: &Item, from: usize, to: usize) -> bool {
         item.position_on(to).is_none()
             && self.keeps_racks(item, from, to)
-            && item.position_on(from).is_some_and(|position| {
-                let ceiling = self.ceiling_from(item.seats[position].disk);
-                self.hosts[to].disks.clone().any(|disk| self.has_room(disk, item, ceiling))
-            })
+            && item.position_on(from).is_some_and(|position| self.fits(item, &item.seats[position], to))
+    }
+
+    /// Whether a host has room for none of the replicas that it could get for the sake of evenness.
+    pub(super) fn lacks_room(&self, host: usize) -> bool {
+        let mut others = self.items.iter().filter(|item| item.position_on(host).is_none());
+        others.all(|item| item.seats.iter().all(|seat| !self.fits(item, seat, host)))
+    }
+
+    fn fits(&self, item: &Item, seat: &Seat, to: usize) -> bool {
+        let ceiling = self.ceiling_from(seat.disk);
+        self.hosts[to].disks.clone().any(|disk| self.has_room(disk, item, ceiling))
     }
 
     /// Records that an item was changed, and why.

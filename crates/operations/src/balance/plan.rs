@@ -299,9 +299,14 @@ fn changes(picture: &Picture, model: &Model) -> Vec<BrokerChange> {
 
 fn notes(picture: &Picture, model: &Model) -> Vec<String> {
     let mut notes = Vec::new();
-    for (broker, host) in picture.brokers.values().zip(&model.hosts) {
+    let replicas: u64 = model.serving().map(|host| model.hosts[host].load.replicas).sum();
+    let band = Band::around(replicas as f64 / model.serving().count().max(1) as f64, Measure::Replicas);
+    for (index, (broker, host)) in picture.brokers.values().zip(&model.hosts).enumerate() {
         let (id, state, held) = (host.id, host.state, host.load.replicas);
         notes.extend(match state {
+            State::Serving if (held as f64) < band.even - band.width && model.lacks_room(index) => {
+                Some(format!("broker {id} does not get its share of replicas: its disks are too full"))
+            }
             State::Serving => None,
             State::Excluded => Some(format!("broker {id} is excluded, so it gets no replicas")),
             State::Cordoned => Some(format!("broker {id} is cordoned, so its partitions stay as they are")),

@@ -90,6 +90,18 @@ fn a_disk_that_cannot_be_relieved_is_named() {
 }
 
 #[test]
+fn a_new_broker_that_has_no_room_is_named() {
+    for (limit, percent) in [(85, 82), (100, 97)] {
+        let mut picture = on_three(4, 0, 12, MIB);
+        let volume = volume(&mut picture, 3, 0);
+        volume.used = volume.total / 100 * percent;
+        let plan = Plan::of(&picture, &Options { disk_percent_max: Some(limit), ..Options::default() });
+        assert_eq!(plan.brokers[3].after.replicas, 0);
+        assert_eq!(plan.notes, ["broker 3 does not get its share of replicas: its disks are too full"]);
+    }
+}
+
+#[test]
 fn brokers_that_share_a_rather_full_volume_are_evened_out() {
     let mut picture = on_three(4, 0, 12, MIB);
     for broker in 0..4 {
