@@ -8,7 +8,7 @@ klamm=$(realpath "$1") port=${PORT:-21100}
 work=$(mktemp -d) && cd "$work"
 finish() {
   local status=$?
-  ((status == 0)) || grep -h -i 'balancer\|panic' ./*.log | sort | tail -n 30
+  ((status == 0)) || grep -h -i 'balancer\|panic' ./*.log | sort | tail -n 30 || true
   { cat ./*.pid; jobs -p; } | xargs -r kill -9 2>/dev/null || true
   wait 2>/dev/null
   rm -rf "$work"
