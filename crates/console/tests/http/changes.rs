@@ -71,7 +71,11 @@ async fn a_lost_broker_is_named_and_the_rest_stays_readable() {
             .await
             .is(303);
     }
-    visitor.watch("/", "Healthy").await;
+    // The brokers' disks are the machine's, which may be nearly full.
+    let admin = Admin::new(AdminConfig::new(cluster.bootstrap_servers()).unwrap());
+    let dir = admin.describe_log_dirs(1).await.unwrap().remove(0);
+    let is_full = dir.usable_bytes < dir.total_bytes / 20;
+    visitor.watch("/", if is_full { "3 disks over 95 % full" } else { "Healthy" }).await.lacks("broker down");
     cluster.stop_node(3).unwrap();
     let overview = visitor.watch("/", "1 broker down").await;
     overview.has("1 partition without a leader").has("3 partitions under-replicated");

@@ -106,7 +106,9 @@ impl Visitor {
         let mut received = Vec::new();
         for _ in 0..10 {
             let mut events = self.events(address).await;
-            while let Some(chunk) = events.chunk().await.unwrap() {
+            while let Some(chunk) = events.chunk().await.unwrap_or_else(|error| {
+                panic!("no event has {text} before {error}: {}", String::from_utf8_lossy(&received))
+            }) {
                 received.extend(chunk);
                 let html = String::from_utf8_lossy(&received).into_owned();
                 if html.contains(text) && html.ends_with("\n\n") {
