@@ -29,7 +29,8 @@ async fn main() -> Result<(), BoxError> {
             windowed.map_or_else(String::new, |windowed| windowed.key.clone())
         })
         .to("card-alerts");
-    let streams = Streams::start(builder.build()?, demo.fresh_config("card-alerts")?).await?;
+    let config = demo.fresh_config("card-alerts", "payments").await?;
+    let streams = Streams::start(builder.build()?, config).await?;
 
     let payments = [
         ("4000-01", "12.50", 0),

@@ -32,7 +32,7 @@ async fn main() -> Result<(), BoxError> {
             (visit.map_or_else(String::new, |visit| visit.key.clone()), format!("{path}in {seconds} s"))
         })
         .to("visits");
-    let mut config = demo.fresh_config("visits")?;
+    let mut config = demo.fresh_config("visits", "clicks").await?;
     // Ended sessions are otherwise looked for at most once a second, when a record arrives.
     config.set("__emit.interval.ms.kstreams.windowed.aggregation__", "0")?;
     let streams = Streams::start(builder.build()?, config).await?;

@@ -7,8 +7,8 @@ use std::io::Write;
 use std::time::{Duration, SystemTime};
 
 use klamm_client::{
-    Consumer, ConsumerConfig, Event, NewTopic, Producer, ProducerConfig, ProducerRecord, StartAt,
-    TopicPartition,
+    Consumer, ConsumerConfig, Event, GroupOffset, NewTopic, Producer, ProducerConfig, ProducerRecord,
+    StartAt, TopicPartition,
 };
 use klamm_streams::{BoxError, HasSerde, Position, StreamsConfig};
 
@@ -46,10 +46,15 @@ impl Demo {
 
     /// The same for a new application that ignores earlier input. An example that sends records of
     /// the future needs this, since a second run would otherwise find its windows closed.
-    pub(crate) fn fresh_config(&self, name: &str) -> Result<StreamsConfig, BoxError> {
-        let mut config = self.config(&format!("{name}-{}", SystemTime::UNIX_EPOCH.elapsed()?.as_secs()));
-        config.set("auto.offset.reset", "latest")?;
-        Ok(config)
+    pub(crate) async fn fresh_config(&self, name: &str, input: &str) -> Result<StreamsConfig, BoxError> {
+        let id = format!("{name}-{}", SystemTime::UNIX_EPOCH.elapsed()?.as_millis());
+        // `auto.offset.reset=latest` would also skip what is sent before the application has looked up the ends.
+        let ends = ends(&Consumer::new(ConsumerConfig::new(&self.servers)?)?, input).await?;
+        let offsets = ends.into_iter().map(|(partition, end)| (partition, GroupOffset::new(end))).collect();
+        for (_, outcome) in self.producer.admin().alter_group_offsets(&id, &offsets).await? {
+            outcome?;
+        }
+        Ok(self.config(&id))
     }
 
     /// Sends records: key, value, and seconds from now. Returns the offsets of the last ones.
@@ -99,12 +104,17 @@ impl Demo {
 
     async fn consumer_at_end(&self, topic: &str) -> Result<Consumer, BoxError> {
         let consumer = Consumer::new(ConsumerConfig::new(&self.servers)?)?;
-        let described = consumer.topic(topic).await?;
-        let partitions = described.partitions.iter().map(|it| TopicPartition::new(topic, it.index));
-        let ends = partitions.map(|partition| (partition, klamm_client::OffsetSpec::Latest)).collect();
-        for (partition, end) in consumer.list_offsets(&ends).await? {
-            consumer.assign_also(partition, StartAt::Offset(end?.offset.unwrap_or(0)));
+        for (partition, end) in ends(&consumer, topic).await? {
+            consumer.assign_also(partition, StartAt::Offset(end));
         }
         Ok(consumer)
     }
+}
+
+async fn ends(consumer: &Consumer, topic: &str) -> Result<Vec<(TopicPartition, i64)>, BoxError> {
+    let described = consumer.topic(topic).await?;
+    let partitions = described.partitions.iter().map(|it| TopicPartition::new(topic, it.index));
+    let specs = partitions.map(|partition| (partition, klamm_client::OffsetSpec::Latest)).collect();
+    let ends = consumer.list_offsets(&specs).await?.into_iter();
+    ends.map(|(partition, end)| Ok((partition, end?.offset.unwrap_or(0)))).collect()
 }
