@@ -43,8 +43,8 @@ pub(crate) fn check_member(
 
 /// Returns the leader and epoch that go with a partition's error.
 ///
-/// The fields default to 0, which Kafka sends with most errors and franz-go follows to a broker 0.
-/// A share coordinator is unavailable in every failover, so that error says −1 here.
+/// The fields default to 0, which Kafka sends with most errors. franz-go follows that to a broker 0 and reads the
+/// partition no more, so an error that names no leader says −1 here.
 pub(crate) fn leader_hint(
     broker: &Broker,
     at: SessionPartition,
@@ -58,8 +58,7 @@ pub(crate) fn leader_hint(
             let state = state.filter(|state| !broker.is_shunned(state.leader));
             Some(state.map_or(UNKNOWN, |state| (state.leader, state.leader_epoch)))
         }
-        ErrorCode::COORDINATOR_NOT_AVAILABLE => Some(UNKNOWN),
-        _ => None,
+        _ => error_code.is_error().then_some(UNKNOWN),
     }
 }
 

@@ -183,6 +183,9 @@ impl<'a> Player<'a> {
                 expected["Assignment"] = told.clone();
             }
         }
+        if api == "ShareFetch" || api == "ShareAcknowledge" {
+            name_no_leader(&mut expected);
+        }
         match unify(&expected, &actual, &self.bindings) {
             Some(bindings) => self.bindings = bindings,
             None => return Err(Difference { expected: fill_known(&expected, &self.bindings), actual }),
@@ -224,6 +227,18 @@ impl Request {
             && answer["ErrorCode"] == 0
         {
             *epoch = told.clone();
+        }
+    }
+}
+
+/// With a partition's error Kafka names the leader 0, and Klamm none, as `docs/differences.md` says.
+fn name_no_leader(answer: &mut Value) {
+    let topics = answer["Responses"].as_array_mut().into_iter().flatten();
+    for partition in topics.filter_map(|topic| topic["Partitions"].as_array_mut()).flatten() {
+        if partition["ErrorCode"] != 0
+            && partition["CurrentLeader"] == json!({"LeaderId": 0, "LeaderEpoch": 0})
+        {
+            partition["CurrentLeader"] = json!({"LeaderId": -1, "LeaderEpoch": -1});
         }
     }
 }

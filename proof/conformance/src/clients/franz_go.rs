@@ -37,6 +37,9 @@ fn kgo_tests_on_three(stage: &Stage<'_>) -> Verdict {
 }
 
 /// One node after the other is killed and started again while the tests run.
+///
+/// franz-go 1.22 gives an OffsetFetch up if its coordinator refuses the connection. A test therefore fails with
+/// `unable to dial` if a kill comes right between a member's join and that request.
 fn kgo_tests_through_kills(stage: &Stage<'_>) -> Verdict {
     if stage.software == Some(&Software::Kafka) {
         let reason = "a JVM that starts every 20 s leaves two cores no time for the tests";
