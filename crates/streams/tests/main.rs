@@ -1,4 +1,5 @@
 //! The tests of this crate, in one executable so that they are linked once.
 
+mod final_results;
 mod golden;
 mod tasks;

@@ -1,5 +1,6 @@
 //! When closed windows are looked for: not with each record, but at most once an interval of
-//! wall-clock time.
+//! wall-clock time, and always before the store forgets some. Java's operators lack the latter, and
+//! lose final results when stream time passes the retention between two looks.
 
 use crate::task::Context;
 
@@ -23,19 +24,18 @@ impl Closing {
         self.observed
     }
 
-    /// Whether it is time to look for windows that have closed by `close_time`. Returns up to where
-    /// they are already sent.
-    pub(crate) fn begin(
-        &mut self,
-        context: &Context<'_>,
-        store: &str,
-        close_time: i64,
-    ) -> Option<Option<i64>> {
+    /// Whether the interval has passed. If so, the next one begins.
+    pub(crate) fn is_due(&mut self, context: &Context<'_>) -> bool {
         let now = context.graph.wall_clock.get();
-        if now < self.next_look {
-            return None;
+        let is_due = now >= self.next_look;
+        if is_due {
+            self.next_look = now + context.graph.config.emit_interval_windows_ms();
         }
-        self.next_look = now + context.graph.config.emit_interval_windows_ms();
+        is_due
+    }
+
+    /// Returns up to where windows are already sent, unless that is `close_time` or later.
+    pub(crate) fn begin(context: &Context<'_>, store: &str, close_time: i64) -> Option<Option<i64>> {
         let sent = context.graph.emitted.borrow().get(store).copied();
         sent.is_none_or(|sent| sent < close_time).then_some(sent)
     }

@@ -157,20 +157,20 @@ where
     }
 
     fn emit_closed(
-        &mut self,
+        &self,
         context: &Context<'_>,
         flow: Flow<'_>,
         rows: &Rows<K, A>,
         close_time: i64,
     ) -> ProcessResult {
-        let Some(last) = self.closing.begin(context, &self.store, close_time) else {
+        let Some(last) = Closing::begin(context, &self.store, close_time) else {
             return Ok(());
         };
         let (from, to) = (last.unwrap_or(0).max(0), close_time - 1);
         if to < from {
             return Ok(());
         }
-        for found in session::ended(&rows.slot, (from, to))? {
+        for found in session::closed(&rows.slot, (from, to))? {
             let windowed = Windowed { key: rows.key.deserialize(&found.key)?, window: found.window };
             rows.send(context, flow, &windowed, (Some(&rows.decode(&found.row)?), None))?;
         }
@@ -201,8 +201,12 @@ where
             return Ok(());
         };
         let close_time = self.closing.observe(flow.timestamp) - self.windows.grace_ms - self.windows.gap_ms;
+        let emits_closed = self.emit == EmitStrategy::OnWindowClose;
+        if emits_closed && rows.slot.forgets_at(flow.timestamp) {
+            self.emit_closed(context, flow, &rows, close_time)?;
+        }
         self.update(context, flow, &rows, (key, close_time))?;
-        if self.emit == EmitStrategy::OnWindowClose {
+        if emits_closed && self.closing.is_due(context) {
             self.emit_closed(context, flow, &rows, close_time)?;
         }
         Ok(())

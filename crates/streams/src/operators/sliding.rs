@@ -209,6 +209,11 @@ where
             context.drop_record("its window is closed");
             return Ok(());
         }
+        let emits_closed = self.emit == EmitStrategy::OnWindowClose;
+        // The last window that a record can add starts right after it.
+        if emits_closed && output.rows.slot.forgets_at(flow.timestamp + 1) {
+            self.emit_closed(context, flow, output, close_time)?;
+        }
         let update = Update {
             context,
             flow,
@@ -227,20 +232,20 @@ where
         if let Some(around) = update.update_around()? {
             update.split_off(around)?;
         }
-        if self.emit == EmitStrategy::OnWindowClose {
+        if emits_closed && self.closing.is_due(context) {
             self.emit_closed(context, flow, output, close_time)?;
         }
         Ok(())
     }
 
     fn emit_closed(
-        &mut self,
+        &self,
         context: &Context<'_>,
         flow: Flow<'_>,
         output: &WindowOutput<K, A>,
         close_time: i64,
     ) -> ProcessResult {
-        let Some(last) = self.closing.begin(context, &self.store, close_time) else {
+        let Some(last) = Closing::begin(context, &self.store, close_time) else {
             return Ok(());
         };
         let to = close_time - self.windows.difference_ms - 1;
@@ -248,7 +253,7 @@ where
             return Ok(());
         }
         let from = last.map_or(0, |last| (last - self.windows.difference_ms).max(0));
-        for found in window::fetch_all(&output.rows.slot, (from, to))? {
+        for found in window::closed(&output.rows.slot, (from, to))? {
             output.forward_final(context, flow, &found)?;
         }
         Closing::done(context, &self.store, close_time);

@@ -82,14 +82,14 @@ where
 
     /// Forwards the results of windows that have closed since the last time.
     fn emit_closed(
-        &mut self,
+        &self,
         context: &Context<'_>,
         flow: Flow<'_>,
         output: &WindowOutput<K, A>,
         close_time: i64,
     ) -> ProcessResult {
         let size = self.windows.size_ms();
-        let Some(last) = self.closing.begin(context, &self.store, close_time) else {
+        let Some(last) = Closing::begin(context, &self.store, close_time) else {
             return Ok(());
         };
         let to = close_time - size;
@@ -100,7 +100,7 @@ where
         if last.is_some() && self.windows.windows_for(to) == self.windows.windows_for(from - 1) {
             return Ok(());
         }
-        for found in window::fetch_all(&output.rows.slot, (from, to))? {
+        for found in window::closed(&output.rows.slot, (from, to))? {
             output.forward_final(context, flow, &found)?;
         }
         Closing::done(context, &self.store, close_time);
@@ -132,14 +132,20 @@ where
         let close_time = self.closing.observe(flow.timestamp) - self.windows.grace_ms();
         let mut key_bytes = Vec::new();
         let mut result = output.rows.key_bytes(key).map(|bytes| key_bytes = bytes).map_err(Into::into);
-        for window in self.windows.windows_for(flow.timestamp) {
+        let emits_closed = self.emit == EmitStrategy::OnWindowClose;
+        let windows = self.windows.windows_for(flow.timestamp);
+        let forgets = |newest: &Window| output.rows.slot.forgets_at(newest.start);
+        if result.is_ok() && emits_closed && windows.last().is_some_and(forgets) {
+            result = self.emit_closed(context, flow, &output, close_time);
+        }
+        for window in windows {
             if window.end <= close_time {
                 context.drop_record("its window is closed");
             } else if result.is_ok() {
                 result = self.update(context, flow, &output, (key, &key_bytes, window));
             }
         }
-        if result.is_ok() && self.emit == EmitStrategy::OnWindowClose {
+        if result.is_ok() && emits_closed && self.closing.is_due(context) {
             result = self.emit_closed(context, flow, &output, close_time);
         }
         self.output = Some(output);

@@ -2,7 +2,7 @@
 //!
 //! Windows and sessions are forgotten when stream time leaves them behind. Their rows lie in
 //! segments, so that forgetting is dropping a table. What is past the retention cannot be read any
-//! more, dropped or not.
+//! more, dropped or not, except to send it as a final result.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -18,7 +18,7 @@ const SEGMENT_MS_MIN: i64 = 60_000;
 pub(crate) enum Reads {
     /// None.
     Kept,
-    /// Windows that end right now, and sessions: they are about to be sent.
+    /// Windows that end right now, and sessions by their ends, as in Java's stores for final results.
     Closed,
     /// All: a cache does not know of the retention.
     WhateverIsThere,
@@ -61,7 +61,7 @@ impl Segments {
         }
     }
 
-    /// The earliest end of sessions that are about to be sent.
+    /// The earliest end of sessions that can be found by their ends.
     pub(crate) fn earliest_closed(&self) -> i64 {
         if self.reads == Reads::Kept { self.earliest() } else { 0 }
     }
@@ -70,11 +70,17 @@ impl Segments {
         time.max(0) / self.interval_ms
     }
 
+    /// Whether a row of this time would push a segment out.
+    pub(crate) fn forgets_at(&self, time: i64) -> bool {
+        let oldest = self.segment(self.observed.max(time).saturating_sub(self.retention_ms));
+        self.tables.first_key_value().is_some_and(|(segment, _)| *segment < oldest)
+    }
+
     pub(crate) fn put(&mut self, time: i64, key: &[u8], value: Option<&[u8]>) -> Result<Put, TableError> {
         self.observed = self.observed.max(time);
         let left_behind = self.observed.saturating_sub(self.retention_ms);
         let (segment, oldest) = (self.segment(time), self.segment(left_behind));
-        if self.tables.first_key_value().is_some_and(|(segment, _)| *segment < oldest) {
+        if self.forgets_at(time) {
             self.tables = self.tables.split_off(&oldest);
         }
         if segment < oldest {

@@ -47,7 +47,20 @@ pub(crate) fn find(
 /// All keys' sessions that end within the times, in the order of their ends, then starts, then
 /// keys.
 pub(crate) fn ended(slot: &StoreSlot, times: (i64, i64)) -> Result<Vec<Found>, OperatorError> {
-    let mut found = scan(slot, times, (Bound::Unbounded, Bound::Unbounded), Segments::earliest_closed)?;
+    by_end(slot, times, Segments::earliest_closed)
+}
+
+/// Returns what [`ended`] returns, and also the sessions past the retention that are still there.
+pub(crate) fn closed(slot: &StoreSlot, times: (i64, i64)) -> Result<Vec<Found>, OperatorError> {
+    by_end(slot, times, |_| 0)
+}
+
+fn by_end(
+    slot: &StoreSlot,
+    times: (i64, i64),
+    earliest: fn(&Segments) -> i64,
+) -> Result<Vec<Found>, OperatorError> {
+    let mut found = scan(slot, times, (Bound::Unbounded, Bound::Unbounded), earliest)?;
     found.sort_by(|a, b| (a.window.end, a.window.start, &a.key).cmp(&(b.window.end, b.window.start, &b.key)));
     Ok(found)
 }

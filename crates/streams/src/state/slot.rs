@@ -164,6 +164,11 @@ impl StoreSlot {
         self.cache_size_max > 0
     }
 
+    /// Whether a window that starts at this time, or a session that ends at it, would push older ones out.
+    pub(crate) fn forgets_at(&self, time: i64) -> bool {
+        matches!(&*self.contents.borrow(), Contents::Segments(segments) if segments.forgets_at(time))
+    }
+
     /// Names the operator that forwards changes when they are let go.
     pub(crate) fn listen(&self, node: usize, listener: Rc<dyn FlushListener>) {
         self.listener.replace(Some((node, listener)));

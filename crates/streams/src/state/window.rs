@@ -6,6 +6,7 @@
 use std::ops::Bound;
 
 use super::builder::StoreKind;
+use super::rows::Segments;
 use super::slot::{Contents, StoreSlot, storage};
 use crate::error::{OperatorError, ProcessResult};
 use crate::task::Context;
@@ -59,14 +60,27 @@ pub(crate) fn fetch(
     let from = from.max(0);
     let (low, high) = (row_key(key, from, 0), row_key(key, to, i32::MAX));
     let keys = (Bound::Included(&low[..]), Bound::Included(&high[..]));
-    let mut found = scan(slot, (from, to), keys, backwards)?;
+    let mut found = scan(slot, (from, to), keys, backwards, Segments::earliest)?;
     found.retain(|found| found.key == key);
     Ok(found)
 }
 
 /// All keys' rows whose windows start within the times, in the order of time, then key.
 pub(crate) fn fetch_all(slot: &StoreSlot, times: (i64, i64)) -> Result<Vec<Found>, OperatorError> {
-    let mut found = scan(slot, times, (Bound::Unbounded, Bound::Unbounded), false)?;
+    by_start(slot, times, Segments::earliest)
+}
+
+/// Returns what [`fetch_all`] returns, and also the rows past the retention that are still there.
+pub(crate) fn closed(slot: &StoreSlot, times: (i64, i64)) -> Result<Vec<Found>, OperatorError> {
+    by_start(slot, times, |_| 0)
+}
+
+fn by_start(
+    slot: &StoreSlot,
+    times: (i64, i64),
+    earliest: fn(&Segments) -> i64,
+) -> Result<Vec<Found>, OperatorError> {
+    let mut found = scan(slot, times, (Bound::Unbounded, Bound::Unbounded), false, earliest)?;
     found.sort_by(|a, b| (a.start, &a.key).cmp(&(b.start, &b.key)));
     Ok(found)
 }
@@ -76,10 +90,11 @@ fn scan(
     (from, to): (i64, i64),
     keys: (Bound<&[u8]>, Bound<&[u8]>),
     backwards: bool,
+    earliest: fn(&Segments) -> i64,
 ) -> Result<Vec<Found>, OperatorError> {
     let mut found = Vec::new();
     if let Contents::Segments(segments) = &*slot.contents.borrow() {
-        let from = from.max(segments.earliest());
+        let from = from.max(earliest(segments));
         let mut visit = |row_key: &[u8], row: &[u8]| {
             if let Some((key, start)) = split(row_key)
                 && (from..=to).contains(&start)

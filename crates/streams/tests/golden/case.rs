@@ -6,6 +6,21 @@ use std::path::Path;
 
 use crate::golden::{run, vectors};
 
+/// Final results that Klamm sends and the recordings lack, because Java lets them pass the retention first.
+const LOST_BY_JAVA: &[(&str, &str)] = &[
+    ("emit-on-close", "out a@10/20 0x0000000000000002 15"),
+    ("emit-on-close", "out c@10/20 0x0000000000000001 13"),
+    ("emit-on-close-after-a-jump", "short a@30/40 0x0000000000000001 30"),
+    ("emit-on-close-after-a-jump", "short a@500/510 0x0000000000000001 500"),
+    ("emit-on-close-after-a-jump", "long a@500/510 0x0000000000000001 500"),
+    ("emit-on-close-throttled", "out a@0/10 0x0000000000000001 1"),
+    ("emit-on-close-throttled", "out a@10/20 0x0000000000000001 10"),
+    ("emit-on-close-throttled", "out a@20/30 0x0000000000000001 20"),
+    ("sliding-emit-on-close", "out a@13/18 +4+5+6 18"),
+    ("sliding-emit-on-close", "out a@16/21 +5+6 18"),
+    ("sliding-emit-on-close", "out a@17/22 +6 18"),
+];
+
 /// A case: its lines, each with its tag.
 pub(crate) struct Case {
     pub(crate) name: String,
@@ -53,7 +68,13 @@ impl Case {
         };
         let given = |line: &&(String, String)| !matches!(line.0.as_str(), "about" | "set" | "|");
         let wanted = normalise(self.lines.iter().filter(given));
-        let answers = normalise(answers.iter());
+        let mut answers = normalise(answers.iter());
+        for (_, lost) in LOST_BY_JAVA.iter().filter(|(name, _)| *name == self.name) {
+            let Some(at) = answers.iter().position(|line| *line == format!("> {}", record(lost))) else {
+                return Some(format!("case {}: the final result `{lost}` was not sent", self.name));
+            };
+            answers.remove(at);
+        }
         (wanted != answers).then(|| format!("case {}:\n{}", self.name, difference(&wanted, &answers)))
     }
 }
