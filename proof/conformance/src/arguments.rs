@@ -49,8 +49,8 @@ pub(crate) struct Arguments {
     #[arg(long)]
     pub(crate) list: bool,
 
-    /// Scorecards of earlier runs as JSON, for the checks that are not made now; the first that has a check
-    /// counts
+    /// Scorecards of earlier runs as JSON, for the checks and brokers that are not run now; the first that
+    /// has a score counts
     #[arg(long, value_name = "FILE", num_args = 1..)]
     pub(crate) rest_from: Vec<PathBuf>,
 

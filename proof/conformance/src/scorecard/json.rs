@@ -41,15 +41,15 @@ fn score(score: &Score) -> Value {
     object
 }
 
-/// What an earlier run wrote of a check, against the same brokers.
-pub(super) fn earlier(check: &Check, brokers: &[String], card: &Value) -> Option<Row> {
-    if card["brokers"] != value!(brokers) {
-        return None;
-    }
+pub(super) fn brokers(card: &Value) -> impl Iterator<Item = &str> {
+    card["brokers"].as_array().into_iter().flatten().filter_map(Value::as_str)
+}
+
+/// What an earlier run wrote of a check against a broker.
+pub(super) fn earlier(check: &Check, broker: &str, card: &Value) -> Option<Score> {
+    let column = brokers(card).position(|known| known == broker)?;
     let is_it = |row: &&Value| row["client"] == check.client && row["check"] == check.name;
-    let row = card["checks"].as_array()?.iter().find(is_it)?;
-    let scores = row["scores"].as_array()?.iter().map(read_score).collect::<Option<_>>()?;
-    Some(Row { client: check.client, name: check.name, scores })
+    read_score(&card["checks"].as_array()?.iter().find(is_it)?["scores"][column])
 }
 
 fn read_score(score: &Value) -> Option<Score> {

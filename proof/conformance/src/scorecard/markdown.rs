@@ -9,7 +9,8 @@ const HEAD: &str = "\
 
 Foreign clients and tools, unmodified, against Klamm, and the same against Apache Kafka beside it. Written by
 `cargo run --release -p klamm-conformance -- --beside-kafka --full --write-compatibility docs/compatibility.md`; `--list` says what
-there is, `--only` with `--rest-from` makes some checks again, and each check is a function in `proof/conformance/src/clients`.
+there is, and each check is a function in `proof/conformance/src/clients`. `--rest-from` takes the checks and the broker that a run
+leaves out from an earlier one.
 ";
 
 /// Longer texts are for the transcript.

@@ -26,6 +26,13 @@ pub(crate) struct Score {
     pub(crate) transcript: PathBuf,
 }
 
+impl Score {
+    fn not_run() -> Self {
+        let outcome = Outcome::Skip("it was not run".to_owned());
+        Self { outcome, took: Duration::ZERO, figures: Vec::new(), transcript: PathBuf::new() }
+    }
+}
+
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Outcome {
     Pass,
@@ -71,20 +78,33 @@ impl Scorecard {
         }
     }
 
-    /// The same with what earlier runs wrote as JSON of the checks that are not in this one; the first that
-    /// has a check counts.
-    pub(crate) fn with_rest_from(mut self, all: &[Check], earlier: &[Value]) -> Self {
-        let mut rows = Vec::new();
-        for check in all {
-            let made = self.rows.iter().position(|row| (row.client, row.name) == (check.client, check.name));
-            match made {
-                Some(at) => rows.push(self.rows.remove(at)),
-                None => {
-                    rows.extend(earlier.iter().find_map(|card| json::earlier(check, &self.brokers, card)))
-                }
+    /// Adds the checks and the brokers that only earlier runs have, from their JSON. The first run that has a
+    /// score counts.
+    pub(crate) fn with_rest_from(self, all: &[Check], earlier: &[Value]) -> Self {
+        let mut brokers = self.brokers.clone();
+        for broker in earlier.iter().flat_map(json::brokers) {
+            if !brokers.iter().any(|known| known == broker) {
+                brokers.push(broker.to_owned());
             }
         }
-        Self { rows, ..self }
+        let row = |check: &Check| {
+            let find = |broker: &String| {
+                let stored = || earlier.iter().find_map(|card| json::earlier(check, broker, card));
+                self.score(check, broker).cloned().or_else(stored)
+            };
+            let scores: Vec<_> = brokers.iter().map(find).collect();
+            scores.iter().any(Option::is_some).then(|| Row {
+                client: check.client,
+                name: check.name,
+                scores: scores.into_iter().map(|score| score.unwrap_or_else(Score::not_run)).collect(),
+            })
+        };
+        Self { rows: all.iter().filter_map(row).collect(), brokers }
+    }
+
+    fn score(&self, check: &Check, broker: &str) -> Option<&Score> {
+        let row = self.rows.iter().find(|row| (row.client, row.name) == (check.client, check.name))?;
+        row.scores.get(self.brokers.iter().position(|known| known == broker)?)
     }
 
     /// Whether nothing failed against the first broker, the one under test.
@@ -178,12 +198,17 @@ Apache Kafka: 2 pass, 0 fail, 1 skip
         let rows: Vec<_> = whole.rows.iter().map(|row| (row.name, words(row))).collect();
         let both = |word| vec![word, word];
         assert_eq!(rows, [("list", both("pass")), ("offsets", both("pass")), ("topics", both("skip"))]);
-        let others = Scorecard { brokers: vec!["Klamm".to_owned()], rows: Vec::new() };
-        assert_eq!(
-            others.with_rest_from(&all, std::slice::from_ref(&earlier)).rows.len(),
-            0,
-            "other brokers, other columns"
-        );
+    }
+
+    #[test]
+    fn a_broker_that_is_not_run_now_keeps_its_earlier_column() {
+        let check = |name| Check::new("kcat", name, Needs::Broker, |_| Ok(()));
+        let all = [check("offsets"), check("new")];
+        let mut alone = Scorecard::new(&all.iter().collect::<Vec<_>>());
+        alone.add("Klamm".to_owned(), vec![Score { outcome: Outcome::Pass, ..Score::not_run() }; 2]);
+        let page = compatibility(&alone.with_rest_from(&all, &[json(&example())]));
+        assert!(page.contains("| kcat | offsets | pass | pass |\n| kcat | new | pass | skip |\n"), "{page}");
+        assert!(page.contains("- **kcat new**, Apache Kafka: skipped, it was not run.\n"), "{page}");
     }
 
     #[test]
