@@ -32,6 +32,7 @@ def options() -> argparse.Namespace:
     source.add_argument("--binary", action="append", type=Path, help="pack this binary and compile nothing")
     parser.add_argument("--rust-src", type=Path, help="Rust's folder `library`, for targets that rustup lacks")
     parser.add_argument("--out", type=Path, default=ROOT / "dist", help="the folder of the artifacts (default: dist)")
+    parser.add_argument("--plain", action="store_true", help="no link-time or profile-guided optimisation")
     parser.add_argument("--fast", action="store_true", help="compress quickly, into larger files")
     parsed = parser.parse_args()
     for kind in parsed.kinds:
@@ -62,7 +63,7 @@ def binaries(given: argparse.Namespace, work: Path) -> list[Binary]:
     else:
         architectures = list(dict.fromkeys(given.arch or compiler.ARCHITECTURES))
         check_emulator(architectures)
-        paths = compiler.static(architectures, given.rust_src)
+        paths = compiler.static(architectures, given.rust_src, given.plain)
     found = [Binary.stripped(path, work / f"binary-{number}") for number, path in enumerate(paths)]
     if len({binary.platform for binary in found}) < len(found):
         raise Failure("two binaries are for the same system and processor")

@@ -20,12 +20,13 @@ jobs:
     runs-on: ubuntu-24.04
     # The image's shell comes from the builder's packages, and Debian's mirrors have them for both processors.
     container: rust:1.95-bookworm
-    timeout-minutes: 120
+    timeout-minutes: 180
     steps:
       - uses: actions/checkout@v4
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: apt-get update && apt-get install -y --no-install-recommends python3-venv rpm
       - run: rustup target add x86_64-unknown-linux-musl aarch64-unknown-linux-musl
+      - run: rustup component add llvm-tools
       - run: deploy/release.py
       - uses: actions/upload-artifact@v4
         with:

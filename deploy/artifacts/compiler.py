@@ -1,19 +1,25 @@
 """Compiles the binary with all connectors: statically for Linux, or natively for this machine.
 
 Static builds link musl, and Zig compiles their C code, so one machine builds for both processors.
+They are optimised at link time, and the one that this machine can run also with a profile (decision 012).
 """
 
 import json
 import os
+import platform
 import shutil
 import subprocess
 import sys
 from pathlib import Path
 
+from . import guidance
 from .release import DEPLOY, ROOT, Failure, output
+from .rustc_wrapper import Plan
 
 ARCHITECTURES = ["x86_64", "aarch64"]
 KLAMM = ["--release", "--locked", "--package", "klamm", "--bin", "klamm", "--features", "all-connectors"]
+# The level of the last crate is the level at link time, and one for size would vectorise no loop of any crate.
+LINK_TIME = ["--config", 'profile.release.lto="fat"', "--config", "profile.release.package.klamm.opt-level=3"]
 
 
 def native() -> Path:
@@ -21,28 +27,51 @@ def native() -> Path:
     return target_folder(ROOT) / "release/klamm"
 
 
-def static(architectures: list[str], rust_src: Path | None) -> list[Path]:
+def static(architectures: list[str], rust_src: Path | None, is_plain: bool) -> list[Path]:
     triples = [f"{architecture}-unknown-linux-musl" for architecture in architectures]
-    # The sources are looked for first, so that the second build cannot fail for them after the first has run.
+    # All that the builds need is looked for first, so that the last cannot fail for it after the first has run.
     sources = None if all(map(is_installed, triples)) else standard_library(rust_src, triples)
-    return [cross_compile(ROOT, KLAMM, triple, sources) / "klamm" for triple in triples]
+    if is_plain:
+        return [cross_compile(KLAMM, triple, sources, {}) for triple in triples]
+    own = f"{platform.machine()}-unknown-linux-musl" if sys.platform == "linux" else None
+    if own in triples:
+        guidance.merger()
+    return [
+        guided(triple, sources) if triple == own else cross_compile(KLAMM + LINK_TIME, triple, sources, {})
+        for triple in triples
+    ]
 
 
-def cross_compile(project: Path, selection: list[str], triple: str, sources: Path | None) -> Path:
-    """Builds a release of a project for a musl target, and returns the folder of its programs."""
-    target = target_folder(project)
-    environment = os.environ | {
-        "PATH": f"{zig(target)}{os.pathsep}{os.environ['PATH']}",
-        # The machine's `strip` does not know the other processor.
-        "CARGO_PROFILE_RELEASE_STRIP": "symbols",
-    }
+def guided(triple: str, sources: Path | None) -> Path:
+    """Builds a binary that counts, trains it, and builds again with its profile."""
+
+    def build(name: str, plan: Plan) -> Path:
+        # Cargo does not see the plan. A flag of its own keeps each build's files apart, and changes no symbol.
+        flags = f'{os.environ.get("RUSTFLAGS", "")} --cfg=klamm_build="{name}"'
+        return cross_compile(KLAMM + LINK_TIME, triple, sources, plan.environment() | {"RUSTFLAGS": flags})
+
+    folder, crates = target_folder(ROOT) / triple / "profiles", guidance.guided_crates()
+    runtime = [str(path) for path in guidance.runtime(folder / "runtime")]
+    profile = guidance.profile(build("counting", Plan(crates, runtime=runtime)), folder)
+    binary = build(profile.stem, Plan(crates, profile=str(profile)))
+    guidance.check_that_it_guided(binary.parent)
+    return binary
+
+
+def cross_compile(selection: list[str], triple: str, sources: Path | None, variables: dict[str, str]) -> Path:
+    """Builds the binary for a musl target, and returns its path."""
+    target = target_folder(ROOT)
+    environment = os.environ | variables
+    environment["PATH"] = f"{zig(target)}{os.pathsep}{os.environ['PATH']}"
+    # The machine's `strip` does not know the other processor.
+    environment["CARGO_PROFILE_RELEASE_STRIP"] = "symbols"
     command = ["cargo-zigbuild", "rustc", *selection, "--target", triple]
     if not is_installed(triple):
         # Connect and Streams catch the panics of their tasks, so the library is built with unwinding.
         command += ["-Zbuild-std=std,panic_unwind", "--", "-C", "link-self-contained=no"]
         environment |= {"RUSTC_BOOTSTRAP": "1", "__CARGO_TESTS_ONLY_SRC_ROOT": str(sources)}
-    subprocess.run(command, cwd=project, env=environment, check=True)
-    return target / triple / "release"
+    subprocess.run(command, cwd=ROOT, env=environment, check=True)
+    return target / triple / "release/klamm"
 
 
 def is_installed(triple: str) -> bool:
