@@ -1,6 +1,6 @@
 //! `EmitStrategy::OnWindowClose` sends each window once, with its last update, however stream time moves.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use klamm_random::Random;
@@ -20,15 +20,12 @@ enum Kind {
     Sessions,
 }
 
+const KINDS: [Kind; 4] = [Kind::Tumbling, Kind::Hopping, Kind::Sliding, Kind::Sessions];
+
 /// A click's key and time, and the wall-clock time that passes after it.
 type Click = (String, i64, i64);
 
-/// Returns the results in their order, each with its key and window as text.
-fn counts(
-    (kind, is_in_memory): (Kind, bool),
-    emit: EmitStrategy,
-    clicks: &[Click],
-) -> Vec<(String, Option<i64>)> {
+fn driver((kind, is_in_memory): (Kind, bool), emit: EmitStrategy) -> TopologyTestDriver {
     let builder = StreamsBuilder::new();
     let grouped = builder.stream::<String, String>("clicks").group_by_key();
     let store = Materialized::named("counts").without_cache();
@@ -48,8 +45,14 @@ fn counts(
     };
     let as_text = |key: Option<&Windowed<String>>, _: Option<&i64>| Ok(Some(format!("{key:?}")));
     table.to_stream().try_select_key(as_text).to("counts");
-    let mut driver =
-        TopologyTestDriver::new(&builder.build().unwrap(), StreamsConfig::new("clicks", "")).unwrap();
+    let mut config = StreamsConfig::new("clicks", "");
+    // The driver would otherwise look for closed windows at every record.
+    config.set("__emit.interval.ms.kstreams.windowed.aggregation__", "1000").unwrap();
+    TopologyTestDriver::new(&builder.build().unwrap(), config).unwrap()
+}
+
+/// Returns the results in their order, each with its key and window as text.
+fn counts(driver: &mut TopologyTestDriver, clicks: &[Click]) -> Vec<(String, Option<i64>)> {
     for (key, time, pause_ms) in clicks {
         driver.pipe("clicks", TestRecord::new(key.clone(), "/".to_owned(), *time)).unwrap();
         driver.advance_wall_clock(*pause_ms).unwrap();
@@ -75,16 +78,35 @@ fn clicks(seed: u64) -> Vec<Click> {
 
 #[test]
 fn every_closed_window_is_sent_once_with_its_last_update() {
-    for kind in [Kind::Tumbling, Kind::Hopping, Kind::Sliding, Kind::Sessions] {
+    for kind in KINDS {
         for seed in 0..20 {
             let (store, clicks) = ((kind, seed % 2 == 0), clicks(seed));
-            let updates = counts(store, EmitStrategy::OnWindowUpdate, &clicks);
+            let updates = counts(&mut driver(store, EmitStrategy::OnWindowUpdate), &clicks);
             let mut last: BTreeMap<_, _> = updates.into_iter().collect();
             last.retain(|window, count| count.is_some() && !window.contains("last"));
-            let mut sent = counts(store, EmitStrategy::OnWindowClose, &clicks);
+            let mut sent = counts(&mut driver(store, EmitStrategy::OnWindowClose), &clicks);
             sent.sort();
             assert!(last.len() > 5, "{store:?}, seed {seed}");
             assert_eq!(sent, Vec::from_iter(last), "{store:?}, seed {seed}");
         }
+    }
+}
+
+#[test]
+fn a_late_record_after_a_restart_leaves_an_unsent_result_whole() {
+    let click = |key: &str, time| (key.to_owned(), time, 0);
+    let before = [click("ada", 121_000), click("ada", 121_000), click("ada", 121_000), click("bob", 235_000)];
+    let after = [click("ada", 121_000), click("last", 3_600_000)];
+    for store in KINDS.into_iter().flat_map(|kind| [(kind, false), (kind, true)]) {
+        let mut steady = driver(store, EmitStrategy::OnWindowClose);
+        let wanted = counts(&mut steady, &[&before[..], &after].concat());
+
+        let mut stopped = driver(store, EmitStrategy::OnWindowClose);
+        let mut sent = counts(&mut stopped, &before);
+        let mut restarted = driver(store, EmitStrategy::OnWindowClose);
+        restarted.restore(&stopped.take_produced()).unwrap();
+        sent.extend(counts(&mut restarted, &after));
+        // The restored driver does not know what was sent, so results may come twice.
+        assert_eq!(BTreeSet::from_iter(sent), BTreeSet::from_iter(wanted), "{store:?}");
     }
 }

@@ -2,6 +2,7 @@
 //! wall-clock time, and always before the store forgets some. Java's operators lack the latter, and
 //! lose final results when stream time passes the retention between two looks.
 
+use crate::state::StoreSlot;
 use crate::task::Context;
 
 /// An operator's own stream time, and when it next looks for final results.
@@ -19,8 +20,12 @@ impl Default for Closing {
 
 impl Closing {
     /// Notes a record's time; returns the highest one.
-    pub(crate) fn observe(&mut self, timestamp: i64) -> i64 {
-        self.observed = self.observed.max(timestamp);
+    ///
+    /// For final results, the times in a restored store count too. A late or repeated record would
+    /// otherwise not find its window past the retention, and replace the result with its own part.
+    pub(crate) fn observe(&mut self, timestamp: i64, store: &StoreSlot) -> i64 {
+        let stored = store.latest_time().filter(|_| store.spec.emits_closed);
+        self.observed = self.observed.max(timestamp).max(stored.unwrap_or(-1));
         self.observed
     }
 

@@ -200,7 +200,8 @@ where
             context.drop_record("an aggregation needs a key");
             return Ok(());
         };
-        let close_time = self.closing.observe(flow.timestamp) - self.windows.grace_ms - self.windows.gap_ms;
+        let close_time =
+            self.closing.observe(flow.timestamp, &rows.slot) - self.windows.grace_ms - self.windows.gap_ms;
         let emits_closed = self.emit == EmitStrategy::OnWindowClose;
         if emits_closed && rows.slot.forgets_at(flow.timestamp) {
             self.emit_closed(context, flow, &rows, close_time)?;

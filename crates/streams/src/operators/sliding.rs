@@ -203,7 +203,7 @@ where
         key: &K,
         output: &WindowOutput<K, A>,
     ) -> ProcessResult {
-        let close_time = self.closing.observe(flow.timestamp) - self.windows.grace_ms;
+        let close_time = self.closing.observe(flow.timestamp, &output.rows.slot) - self.windows.grace_ms;
         let difference_ms = self.windows.difference_ms;
         if flow.timestamp + difference_ms < close_time {
             context.drop_record("its window is closed");

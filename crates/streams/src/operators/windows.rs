@@ -129,7 +129,7 @@ where
         let Some(output) = self.output.take() else {
             return Ok(());
         };
-        let close_time = self.closing.observe(flow.timestamp) - self.windows.grace_ms();
+        let close_time = self.closing.observe(flow.timestamp, &output.rows.slot) - self.windows.grace_ms();
         let mut key_bytes = Vec::new();
         let mut result = output.rows.key_bytes(key).map(|bytes| key_bytes = bytes).map_err(Into::into);
         let emits_closed = self.emit == EmitStrategy::OnWindowClose;

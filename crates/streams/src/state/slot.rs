@@ -164,6 +164,14 @@ impl StoreSlot {
         self.cache_size_max > 0
     }
 
+    /// Returns the latest start of a window, or end of a session, that was ever stored.
+    pub(crate) fn latest_time(&self) -> Option<i64> {
+        match &*self.contents.borrow() {
+            Contents::Segments(segments) => Some(segments.observed),
+            _ => None,
+        }
+    }
+
     /// Whether a window that starts at this time, or a session that ends at it, would push older ones out.
     pub(crate) fn forgets_at(&self, time: i64) -> bool {
         matches!(&*self.contents.borrow(), Contents::Segments(segments) if segments.forgets_at(time))
