@@ -54,7 +54,7 @@ def guided(triple: str, sources: Path | None) -> Path:
     runtime = [str(path) for path in guidance.runtime(folder / "runtime")]
     profile = guidance.profile(build("counting", Plan(crates, runtime=runtime)), folder)
     binary = build(profile.stem, Plan(crates, profile=str(profile)))
-    guidance.check_that_it_guided(binary.parent)
+    guidance.check_that_it_guided(profile, binary.parent)
     return binary
 
 

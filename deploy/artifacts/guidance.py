@@ -3,6 +3,7 @@
 import hashlib
 import re
 import shutil
+import subprocess
 import tempfile
 from pathlib import Path
 
@@ -63,15 +64,19 @@ def profile(counting: Path, folder: Path) -> Path:
     merged = folder / f"{digest}.profdata"
     if not merged.exists():
         with tempfile.TemporaryDirectory(prefix="training-", dir=folder) as work:
-            counts = training.run(counting, Path(work))
+            try:
+                counts = training.run(counting, Path(work))
+            except (BrokenPipeError, subprocess.TimeoutExpired) as error:
+                raise training.Klamm(counting, Path(work)).failure(f"a program ended or hung: {error}") from error
             # Functions that never ran are left out. With counts of zero, they would be compiled as cold.
             output(merger(), "merge", "--sparse", "--output", Path(work, merged.name), *counts)
             Path(work, merged.name).rename(merged)
     return merged
 
 
-def check_that_it_guided(built: Path) -> None:
+def check_that_it_guided(used: Path, built: Path) -> None:
     """Fails unless the broker's code has counts. rustc says nothing of a profile whose symbols do not fit."""
-    broker = max((built / "deps").glob("libklamm_broker-*.rlib"), key=lambda path: path.stat().st_mtime)
-    if b"function_entry_count" not in broker.read_bytes():
-        raise Failure(f"the profile does not fit {broker}; remove {built}, or build with --plain")
+    inputs = [path for path in (built / "deps").glob("klamm_broker-*.d") if used.name in path.read_text()]
+    brokers = [path.with_name(f"lib{path.stem}.rlib") for path in inputs]
+    if not brokers or not all(b"function_entry_count" in broker.read_bytes() for broker in brokers):
+        raise Failure(f"the profile {used} does not fit the build; remove {built}, or build with --plain")
