@@ -152,6 +152,14 @@ impl<'a> Cluster<'a> {
         ids.into_iter().try_for_each(|id| self.stop(id))
     }
 
+    /// Stops all, the quorum's leader last. A successor could write where the leader's last batch stands, if
+    /// no follower had fetched that, and the logs would end differently.
+    pub(crate) fn stop_all_without_election(&mut self, leader: usize) -> Verdict {
+        let mut ids: Vec<usize> = (1..=self.members.len()).collect();
+        ids.sort_by_key(|id| (*id == leader, self.members[id - 1].roles.contains("controller")));
+        ids.into_iter().try_for_each(|id| self.stop(id))
+    }
+
     /// Where clients reach the brokers.
     pub(crate) fn bootstrap(&self) -> String {
         let brokers = self.members.iter().filter(|member| member.roles.contains("broker"));

@@ -52,7 +52,8 @@ pub(super) fn among_kafkas(stage: &Stage<'_>) -> Verdict {
     let topics = stage.tool("TopicCommand", &format!("--bootstrap-server {bootstrap} --list"))?;
     let all = ["under-kafka", "under-ours", "after-restarts", "after-the-kill"].map(|name| stage.own(name));
     expect_all(&topics, &all.each_ref().map(String::as_str))?;
-    cluster.stop_all()?;
+    let leader = wait_for_leader(stage, &cluster, |_| true)?;
+    cluster.stop_all_without_election(leader)?;
     compared(stage, &cluster, &all)
 }
 

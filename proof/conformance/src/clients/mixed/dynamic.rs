@@ -63,7 +63,7 @@ pub(super) fn voters(stage: &Stage<'_>) -> Verdict {
     replaced(stage, &mut cluster, leader, OURS)?;
     stage.report("our controller with a new disk began with a Kafka controller's snapshot")?;
     healthy(stage, &cluster, leader, &BROKERS)?;
-    cluster.stop_all()?;
+    cluster.stop_all_without_election(leader)?;
     compared(stage, &cluster, leader, &topics)
 }
 
