@@ -33,6 +33,15 @@ impl Machine {
         }
     }
 
+    pub(crate) fn from_json(json: &Value) -> Option<Self> {
+        Some(Self {
+            cores: json["cores"].as_u64()?.try_into().ok()?,
+            processor: json["processor"].as_str()?.to_owned(),
+            memory_gib: json["memory_gib"].as_u64()?,
+            kernel: json["kernel"].as_str()?.to_owned(),
+        })
+    }
+
     pub(crate) fn to_json(&self) -> Value {
         json!({
             "cores": self.cores,

@@ -67,7 +67,9 @@ fn compare(arguments: &Arguments) -> Result<()> {
     process::raise_descriptor_limit()?;
     let launcher = Launcher { klamm: klamm_binary(arguments)?, folder: arguments.data_folder() };
     let stored = arguments.rest_from.iter().map(|path| read_json(path)).collect::<Result<Vec<_>>>()?;
-    let machine = Machine::look();
+    // A page of earlier figures alone names their machine.
+    let earlier = stored.first().filter(|_| scenarios.is_empty());
+    let machine = earlier.and_then(|run| Machine::from_json(&run["machine"])).unwrap_or_else(Machine::look);
     println!("{machine}\n");
     // A run that is broken off leaves what it has.
     let keep =
