@@ -14,9 +14,9 @@ from programs import until
 BASH = ["bash", "-euo", "pipefail", "-c"]
 
 
-def is_default_port_free():
+def is_free(port):
     with socket.socket() as probe:
-        return probe.connect_ex(("127.0.0.1", 9092)) != 0
+        return probe.connect_ex(("127.0.0.1", port)) != 0
 
 
 class Terminal:
@@ -55,7 +55,7 @@ class Terminal:
         """Starts a script, and returns it once the cluster at the default address is healthy."""
         if all(job.process.poll() is not None for job in self.jobs):
             # The nodes of an earlier test's `klamm cluster dev` stop by themselves, which takes a moment.
-            until("a free port", is_default_port_free, 60, pause=0.1)
+            until("free ports", lambda: all(map(is_free, [9092, 9093, 9094])), 60, pause=0.1)
         job = self.start(script)
         until("a healthy cluster", lambda: self.run(f"klamm cluster health --brokers {brokers}"), 60)
         return job
