@@ -11,6 +11,8 @@ Foreign clients and tools, unmodified, against Klamm, and the same against Apach
 `cargo run --release -p klamm-conformance -- --beside-kafka --full --write-compatibility docs/compatibility.md`; `--list` says what
 there is, and each check is a function in `proof/conformance/src/clients`. `--rest-from` takes the checks and the broker that a run
 leaves out from an earlier one.
+
+Kafka's column shows whether a check is right. It is no verdict on Kafka: on a small or busy machine, its JVMs miss time limits and lose races.
 ";
 
 /// Longer texts are for the transcript.
