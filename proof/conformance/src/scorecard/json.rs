@@ -45,7 +45,7 @@ pub(super) fn brokers(card: &Value) -> impl Iterator<Item = &str> {
     card["brokers"].as_array().into_iter().flatten().filter_map(Value::as_str)
 }
 
-/// What an earlier run wrote of a check against a broker.
+/// Returns the score of a check against a broker in an earlier run.
 pub(super) fn earlier(check: &Check, broker: &str, card: &Value) -> Option<Score> {
     let column = brokers(card).position(|known| known == broker)?;
     let is_it = |row: &&Value| row["client"] == check.client && row["check"] == check.name;
