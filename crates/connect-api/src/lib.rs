@@ -74,6 +74,7 @@ pub mod data;
 pub mod unstable;
 
 mod background;
+mod built_in;
 mod connector_events;
 mod converter;
 mod converters;
@@ -99,14 +100,14 @@ pub use self::converter::{
 pub use self::error::{Context, Error};
 pub use self::plugins::{Plugin, Plugins};
 pub use self::problem::Problem;
-pub use self::record::{Header, Record, SinkRecord, SourceRecord};
+pub use self::record::{Header, Record, SinkRecord, SourceBatch, SourceRecord};
 pub use self::samples::{MetricSource, Samples};
 pub use self::sink::{
     ErrantRecordReporter, Offsets, SinkConnector, SinkConnectorContext, SinkTask, SinkTaskContext, Writer,
     WriterConnector, WriterTask,
 };
 pub use self::source::{
-    Copied, OffsetReader, Outbox, Reader, ReaderConnector, ReaderTask, RecordMetadata, SourceBatch,
-    SourceConnector, SourceConnectorContext, SourceTask, SourceTaskContext, TransactionContext,
+    Copied, OffsetReader, Outbox, Reader, ReaderConnector, ReaderTask, RecordMetadata, SourceConnector,
+    SourceConnectorContext, SourceTask, SourceTaskContext, TransactionContext,
 };
 pub use self::warnings::Warnings;

@@ -1,7 +1,6 @@
 //! Kafka's predicates, which choose the records that a transform applies to.
 
-use crate::config::{Config, ConfigDef, Pattern, Setting};
-use crate::transforms::patterns;
+use crate::config::{Config, ConfigDef, Pattern, Setting, patterns};
 use crate::{Error, Plugin, Predicate, PredicatePlugin, Record};
 
 pub(crate) fn plugins() -> Vec<Plugin> {

@@ -3,10 +3,10 @@
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
-use klamm_client::ProducerRecord;
+use klamm_client::{ProducerRecord, Records};
 
+use crate::TopicPartition;
 use crate::data::{Map, SchemaAndValue};
-use crate::{SourceBatch, TopicPartition};
 
 /// No topic can have this name.
 const NO_TOPIC: &str = "\0";
@@ -57,6 +57,23 @@ pub struct SourceRecord {
     pub source_offset: Map,
     /// The fetched records that this one stands for; see [`SourceRecord::of_batch`].
     pub batch: Option<SourceBatch>,
+}
+
+/// A fetched batch; see [`SourceRecord::of_batch`].
+#[derive(Debug, Clone)]
+pub struct SourceBatch(pub(crate) Arc<Records>);
+
+impl SourceBatch {
+    #[doc(hidden)]
+    pub fn records(&self) -> &Records {
+        &self.0
+    }
+}
+
+impl PartialEq for SourceBatch {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.partition() == other.0.partition() && self.0.iter().eq(other.0.iter())
+    }
 }
 
 impl SourceRecord {

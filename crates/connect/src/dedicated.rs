@@ -8,18 +8,17 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use crate::config::Settings;
 use crate::herder::{Address, Herder, NO_URL};
 use crate::limits::RETRY_PAUSE_MAX;
-use crate::rest::Listeners;
+use crate::rest::{Listeners, NodeState};
 use crate::store::config_state::connector_record;
 use crate::time::Backoff;
 use crate::worker_settings::WorkerSettings;
-use crate::{Background, Context, Error, MetricSource, Plugins, Samples, Worker, metrics, runner};
+use crate::{Background, Context, Error, MetricSource, Plugins, Worker, runner};
 
 /// One worker of a [`DedicatedNode`].
 pub struct DedicatedWorker {
@@ -46,14 +45,6 @@ pub struct DedicatedNode {
     stopping: watch::Sender<()>,
     workers: Vec<Background>,
     _servers: Vec<Background>,
-}
-
-/// The part of a node that its listener reads.
-#[derive(Default)]
-pub(crate) struct NodeState {
-    /// `None` until the worker has joined its group.
-    pub(crate) herders: Mutex<BTreeMap<[String; 2], Option<Arc<Herder>>>>,
-    sources: Mutex<Vec<Arc<dyn MetricSource>>>,
 }
 
 impl DedicatedNode {
@@ -106,27 +97,6 @@ impl DedicatedNode {
     }
 }
 
-impl NodeState {
-    pub(crate) fn waiting(&self) -> Vec<String> {
-        let herders = self.herders.lock();
-        let waiting = herders
-            .iter()
-            .filter(|(_, it)| it.as_ref().is_none_or(|it| it.role.borrow().leader_url.is_none()));
-        waiting.map(|(flow, _)| flow.join("->")).collect()
-    }
-
-    pub(crate) fn metrics(&self) -> Samples {
-        let mut samples = Samples::default();
-        for ([source, target], herder) in &*self.herders.lock() {
-            if let Some(herder) = herder {
-                metrics::collect(herder, &[("source", source), ("target", target)], &mut samples);
-            }
-        }
-        self.sources.lock().iter().for_each(|source| source.collect(&mut samples));
-        samples
-    }
-}
-
 fn address(advertised: Option<&Address>, flow: &[String; 2]) -> Address {
     let (name, namespace) = (flow.join("->"), flow.to_vec());
     if let Some(Address { id, url, .. }) = advertised {
@@ -176,7 +146,9 @@ impl Start {
     }
 
     async fn join(&self) -> Result<Worker, Error> {
-        let herder = Herder::open(self.settings.clone(), self.plugins.clone(), self.address.clone()).await?;
+        let herder =
+            Herder::open(self.settings.clone(), self.plugins.clone(), self.address.clone(), runner::start)
+                .await?;
         Worker::over(herder).join_group().await
     }
 

@@ -1,4 +1,4 @@
-//! A worker's metrics in Prometheus's text format, named after Kafka Connect's JMX groups and attributes.
+//! The counters of a worker's tasks, named after Kafka Connect's JMX groups and attributes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use klamm_http::exposition::Kind;
 use parking_lot::Mutex;
 
-use crate::herder::Herder;
 use crate::job::Job;
 use crate::{MetricSource, Samples};
 
@@ -61,7 +60,14 @@ impl Counters {
         self.values[counter as usize].load(Ordering::Relaxed)
     }
 
-    fn collect(&self, labels: &[(&str, &str)], samples: &mut Samples) {
+    /// Adds the families, which a worker without tasks has too.
+    pub(crate) fn declare(samples: &mut Samples) {
+        for (_, kind, name, help) in COUNTERS {
+            samples.family(&format!("kafka_connect_{name}"), *kind, help);
+        }
+    }
+
+    pub(crate) fn collect(&self, labels: &[(&str, &str)], samples: &mut Samples) {
         for (counter, kind, name, help) in COUNTERS {
             samples.family(&format!("kafka_connect_{name}"), *kind, help).sample(labels, &self.get(*counter));
         }
@@ -83,52 +89,5 @@ impl Metrics {
 
     pub(crate) fn jobs(&self) -> BTreeMap<Job, Arc<Counters>> {
         self.0.lock().clone()
-    }
-}
-
-/// Adds a worker's metrics. `labels` tell it from other workers of the process.
-pub(crate) fn collect(herder: &Herder, labels: &[(&str, &str)], samples: &mut Samples) {
-    let (tasks, connectors): (Vec<_>, Vec<_>) =
-        herder.metrics.jobs().into_iter().partition(|(job, _)| job.task.is_some());
-    let role = herder.role.borrow();
-    let worker = [
-        ("worker_connector_count", Kind::Gauge, "Connectors on this worker.", connectors.len()),
-        ("worker_task_count", Kind::Gauge, "Tasks on this worker.", tasks.len()),
-        (
-            "worker_rebalance_completed_rebalances_total",
-            Kind::Counter,
-            "Completed rebalances.",
-            role.rebalances as usize,
-        ),
-        ("worker_rebalance_epoch", Kind::Gauge, "The group's generation.", role.generation as usize),
-        ("worker_rebalance_rebalancing", Kind::Gauge, "1 during a rebalance.", role.is_rebalancing.into()),
-        ("worker_rebalance_leader", Kind::Gauge, "1 on the leader.", role.is_leader.into()),
-    ];
-    drop(role);
-    for (name, kind, help, value) in worker {
-        samples.family(&format!("kafka_connect_{name}"), kind, help).sample(labels, &value);
-    }
-    for (_, kind, name, help) in COUNTERS {
-        samples.family(&format!("kafka_connect_{name}"), *kind, help);
-    }
-    for (name, jobs) in
-        [("kafka_connect_connector_status", connectors), ("kafka_connect_connector_task_status", tasks)]
-    {
-        const HELP: &str = "1 for the present state.";
-        samples.family(name, Kind::Gauge, HELP);
-        for (job, counters) in jobs {
-            let task = job.task.map(|task| task.to_string());
-            let state =
-                herder.statuses.state().jobs.get(&job).map(|it| format!("{:?}", it.state).to_lowercase());
-            let mut labels = [labels, &[("connector", &job.connector)]].concat();
-            if let Some(task) = &task {
-                labels.push(("task", task));
-                counters.collect(&labels, samples);
-            }
-            if let Some(state) = &state {
-                labels.push(("status", state));
-                samples.gauge(name, HELP, &labels, 1.0);
-            }
-        }
     }
 }

@@ -87,7 +87,8 @@ impl Worker {
     async fn start(settings: WorkerSettings, plugins: Plugins) -> Result<Self, Error> {
         runner::check_worker_converters(&plugins, &settings.config)?;
         let listeners = Listeners::bind(&settings.config).await?;
-        let mut worker = Self::over(Herder::open(settings, plugins, listeners.address()).await?);
+        let mut worker =
+            Self::over(Herder::open(settings, plugins, listeners.address(), runner::start).await?);
         worker.admin_url = listeners.admin_url();
         worker.background.extend(listeners.serve(&worker.herder)?);
         Ok(worker)
@@ -140,7 +141,7 @@ impl Worker {
             for NewConnector { name, settings, initial_state } in connectors {
                 let submitted = validation::submit(settings.clone());
                 let outcome = match is_trial {
-                    true => validation::accept(&self.herder, &submitted).await.map(drop),
+                    true => self.herder.accept(&submitted).await.map(drop),
                     false => {
                         self.herder.put_connector(name, &submitted, *initial_state, false).await.map(drop)
                     }

@@ -2,6 +2,7 @@
 
 mod def;
 pub(crate) mod parse;
+pub(crate) mod patterns;
 pub(crate) mod review;
 mod secrets;
 mod validate;
@@ -14,11 +15,11 @@ pub use klamm_config::pattern::{MatchError, Pattern, PatternError};
 
 pub use self::def::{ConfigDef, Importance, Kind, Setting, Width};
 pub use self::parse::FromSetting;
+pub use self::patterns::whole as whole_pattern;
 pub use self::review::{Harm, NameRule, Remark};
 pub use self::secrets::{HIDDEN, Secrets, is_secret};
 pub use self::validate::{ConfigValue, Report};
 use crate::Error;
-pub use crate::transforms::patterns::whole as whole_pattern;
 
 /// Settings as they were written: names and values.
 pub type Settings = BTreeMap<String, String>;

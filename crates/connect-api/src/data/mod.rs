@@ -11,6 +11,7 @@ mod date_format;
 mod decimal;
 mod digits;
 pub(crate) mod java_text;
+pub(crate) mod label;
 pub(crate) mod literal;
 pub(crate) mod map;
 pub(crate) mod numbers;

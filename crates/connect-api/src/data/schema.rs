@@ -5,8 +5,8 @@ use std::fmt;
 use std::sync::{Arc, LazyLock};
 
 use super::Value;
+use super::label::Label;
 use crate::Error;
-use crate::converters::json::tokens::Label;
 
 /// The exception for a schema that cannot be built.
 pub(crate) const SCHEMA_BUILDER: &str = "org.apache.kafka.connect.errors.SchemaBuilderException";

@@ -8,9 +8,8 @@ use super::PluginKind;
 use super::versions::VersionRange;
 use crate::Plugin;
 use crate::config::Importance::{High, Low};
-use crate::config::{ConfigDef, Setting, Width};
+use crate::config::{ConfigDef, Setting, Width, patterns};
 use crate::limits::NAME_BYTES_MAX;
-use crate::transforms::patterns;
 
 const COMMON: &str = "Common";
 const ERRORS: &str = "Error Handling";

@@ -204,15 +204,6 @@ impl Plugins {
         Self::default()
     }
 
-    /// Those that come with Connect itself.
-    pub fn built_in() -> Self {
-        Self::none()
-            .with_all(crate::converters::plugins())
-            .with_all(crate::transforms::plugins())
-            .with_all(crate::predicates::plugins())
-            .with_all(crate::file_stream::plugins())
-    }
-
     /// The same with one more. One of the same class is replaced.
     #[must_use]
     pub fn with(mut self, plugin: Plugin) -> Self {

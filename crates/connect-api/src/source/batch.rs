@@ -5,18 +5,7 @@ use std::sync::Arc;
 use klamm_client::Records;
 
 use crate::data::{Map, Schema, SchemaAndValue};
-use crate::{Header, Record, RecordMetadata, SourceRecord};
-
-/// A fetched batch; see [`SourceRecord::of_batch`].
-#[derive(Debug, Clone)]
-pub struct SourceBatch(Arc<Records>);
-
-impl SourceBatch {
-    #[doc(hidden)]
-    pub fn records(&self) -> &Records {
-        &self.0
-    }
-}
+use crate::{Header, Record, RecordMetadata, SourceBatch, SourceRecord};
 
 /// A record of a [`SourceBatch`] that is in its topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,12 +30,6 @@ impl SourceRecord {
             source_offset: Map::new(),
             batch: Some(SourceBatch(Arc::new(records))),
         }
-    }
-}
-
-impl PartialEq for SourceBatch {
-    fn eq(&self, other: &Self) -> bool {
-        self.0.partition() == other.0.partition() && self.0.iter().eq(other.0.iter())
     }
 }
 

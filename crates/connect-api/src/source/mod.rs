@@ -8,7 +8,7 @@ mod reader;
 use std::future::Future;
 use std::sync::Arc;
 
-pub use self::batch::{Copied, SourceBatch};
+pub use self::batch::Copied;
 pub use self::context::{OffsetReader, SourceConnectorContext, SourceTaskContext, TransactionContext};
 pub use self::reader::{Outbox, Reader, ReaderConnector, ReaderTask};
 use crate::config::{Config, ConfigDef, Report, Settings};

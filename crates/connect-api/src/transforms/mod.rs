@@ -9,7 +9,6 @@ mod headers;
 mod insert_field;
 mod mask_field;
 mod nesting;
-pub(crate) mod patterns;
 mod renaming;
 mod routers;
 mod timestamp_converter;

@@ -1,8 +1,7 @@
 //! Transforms that decide where a record goes: `RegexRouter`, `TimestampRouter`, and `Filter`, which drops
 //! it.
 
-use super::patterns;
-use crate::config::{Config, ConfigDef, Importance, Pattern, Setting};
+use crate::config::{Config, ConfigDef, Importance, Pattern, Setting, patterns};
 use crate::data::java_text::schema_text;
 use crate::data::{DateFormat, Value};
 use crate::{Error, Header, Record, Transform, TransformPlugin};

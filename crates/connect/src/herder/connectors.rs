@@ -7,7 +7,7 @@ use crate::config::{Config, Settings};
 use crate::job::Job;
 use crate::store::config_state::{ConnectorState, TargetState, connector_record, target_record};
 use crate::store::statuses::State;
-use crate::validation::{self, Submitted, definitions};
+use crate::validation::{self, BAD_REQUEST, Submitted, definitions};
 use crate::{Error, Plugin};
 
 impl Herder {
@@ -25,6 +25,26 @@ impl Herder {
         Ok((plugin, Config::new(definitions::for_connector(plugin), settings)?))
     }
 
+    /// Returns the settings to store, or all that is wrong with them.
+    pub(crate) async fn accept(&self, submitted: &Submitted) -> Result<Settings, Refusal> {
+        let refusal = |error: Error| {
+            Refusal::new(if error.class() == BAD_REQUEST { 400 } else { 500 }, error.message())
+        };
+        let findings =
+            validation::validate(&self.settings, &self.plugins, submitted).await.map_err(refusal)?;
+        let errors = findings.errors();
+        if errors.is_empty() {
+            return Ok(validation::without_nulls(submitted));
+        }
+        let message = format!(
+            "Connector configuration is invalid and contains the following {} error(s):\n{}\nYou can also find the above list of \
+         errors at the endpoint `/connector-plugins/{{connectorType}}/config/validate`",
+            errors.len(),
+            errors.join("\n")
+        );
+        Err(Refusal::new(400, message))
+    }
+
     /// Validates and stores a connector's settings. Returns the connector as it was before.
     pub(crate) async fn put_connector(
         &self,
@@ -34,7 +54,7 @@ impl Herder {
         may_replace: bool,
     ) -> Result<Option<ConnectorState>, Refusal> {
         self.check_leader()?;
-        let settings = validation::accept(self, submitted).await?;
+        let settings = self.accept(submitted).await?;
         let mut lead = self.lead().await?;
         let before = self.connector(name).ok();
         if before.is_some() && !may_replace {

@@ -5,9 +5,11 @@
 //! the group's assignment. A standalone worker is the leader of a cluster of one and has all jobs.
 
 mod connectors;
+mod exposition;
 mod leader;
 mod peers;
 mod reconcile;
+mod running_job;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -18,6 +20,7 @@ use tokio::sync::{Notify, watch};
 use self::leader::Writer;
 pub(crate) use self::peers::{ALGORITHM_HEADER, SIGNATURE_HEADER};
 use self::reconcile::RunningJobs;
+pub(crate) use self::running_job::{Order, RunningJob, StartJob};
 use crate::clients::Clients;
 use crate::config::Config;
 use crate::job::{Job, Jobs};
@@ -57,6 +60,7 @@ pub(crate) struct Herder {
     pub(crate) loggers: Mutex<Loggers>,
     pub(crate) metrics: Metrics,
     namespace: Vec<String>,
+    start_job: StartJob,
     is_cancelled: watch::Sender<bool>,
     offsets: Arc<OffsetStore>,
     writer: tokio::sync::Mutex<Writer>,
@@ -119,6 +123,7 @@ impl Herder {
         settings: WorkerSettings,
         plugins: Plugins,
         Address { id, url, namespace }: Address,
+        start_job: StartJob,
     ) -> Result<Arc<Self>, Error> {
         let clients = Clients { worker: &settings, connector: None };
         let cluster = clients.admin(&settings.group)?.describe_cluster(false).await;
@@ -150,6 +155,7 @@ impl Herder {
             id,
             url,
             namespace,
+            start_job,
             cluster_id,
             configs,
             statuses,

@@ -8,10 +8,10 @@ use serde_json::{Value, json};
 use super::{Herder, NO_URL, Refusal};
 use crate::config::Settings;
 use crate::limits::REQUEST_TIMEOUT;
-use crate::rest::{self, RestClient};
+use crate::rest_client::RestClient;
 use crate::store::config_state::task_records;
 use crate::worker_settings::ExactlyOnce;
-use crate::{Context, Error};
+use crate::{Context, Error, https};
 
 pub(crate) const SIGNATURE_HEADER: &str = "x-connect-authorization";
 pub(crate) const ALGORITHM_HEADER: &str = "x-connect-request-signature-algorithm";
@@ -20,7 +20,7 @@ impl Herder {
     /// Returns the HTTP client, which is built on first use: a lone worker never needs its root certificates.
     pub(crate) fn http(&self) -> Result<reqwest::Client, Error> {
         let build = || {
-            let builder = rest::peer_client(&self.settings.config)?.no_proxy().timeout(REQUEST_TIMEOUT);
+            let builder = https::peer_client(&self.settings.config)?.no_proxy().timeout(REQUEST_TIMEOUT);
             builder.build().context("Cannot create the client for other workers")
         };
         self.http.get_or_init(build).clone()

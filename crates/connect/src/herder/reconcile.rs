@@ -8,14 +8,13 @@ use std::sync::Arc;
 
 use tokio::time::{Instant, timeout_at};
 
-use super::{Herder, Refusal};
+use super::{Herder, Refusal, RunningJob};
 use crate::job::{Job, Jobs};
-use crate::runner::Runner;
 use crate::store::statuses::{State, Status};
 
 #[derive(Default)]
 pub(super) struct RunningJobs {
-    runners: BTreeMap<Job, Runner>,
+    runners: BTreeMap<Job, RunningJob>,
     is_closed: bool,
 }
 
@@ -138,7 +137,7 @@ impl Herder {
     fn start_missing(self: &Arc<Self>, running: &mut RunningJobs) {
         let configs = self.configs.state();
         for job in configs.jobs().into_iter().filter(|job| !running.is_closed && self.owns(job)) {
-            running.runners.entry(job).or_insert_with_key(|job| Runner::start(self, job, &configs));
+            running.runners.entry(job).or_insert_with_key(|job| (self.start_job)(self, job, &configs));
         }
     }
 }

@@ -75,7 +75,7 @@ pub(super) async fn patch_config(request: &Request) -> Answer {
         let mut merged = validation::submit(before.settings.clone());
         merged.extend(patch.clone());
         merged.retain(|_, value| value.is_some());
-        let settings = validation::accept(herder, &merged).await?;
+        let settings = herder.accept(&merged).await?;
         let mut lead = herder.lead().await?;
         if herder.connector(name)?.configured_at == before.configured_at {
             lead.write(&[connector_record(name, &settings)]).await?;

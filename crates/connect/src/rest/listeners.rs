@@ -9,12 +9,11 @@ use klamm_http::server::Handler;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-use super::node::NodeApi;
-use super::{Api, Guard, ResponseHeaders, https};
+use super::node::{NodeApi, NodeState};
+use super::{Api, Guard, ResponseHeaders};
 use crate::config::Config;
-use crate::dedicated::NodeState;
 use crate::herder::{Address, Herder};
-use crate::{Background, Context, Error};
+use crate::{Background, Context, Error, https};
 
 /// Bound sockets. Connections wait in their backlog until the worker has started.
 pub(crate) struct Listeners {

@@ -4,10 +4,8 @@
 //! answer it.
 
 mod body;
-mod client;
 mod connectors;
 mod guard;
-mod https;
 mod lifecycle;
 mod listeners;
 mod node;
@@ -30,17 +28,16 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use self::body::Node;
-pub use self::client::RestClient;
 use self::guard::Guard;
-pub(crate) use self::https::peer_client;
 pub(crate) use self::listeners::Listeners;
+pub(crate) use self::node::NodeState;
 use self::response_headers::ResponseHeaders;
 use crate::Context;
 use crate::herder::{ALGORITHM_HEADER, Herder, Refusal, SIGNATURE_HEADER};
 use crate::job::Job;
 use crate::limits::{BODY_BYTES_MAX, REQUEST_TIMEOUT};
+use crate::rest_client::JSON;
 
-const JSON: &str = "application/json";
 const METRICS: &str = klamm_http::exposition::CONTENT_TYPE;
 
 /// The workers of a process share its memory.

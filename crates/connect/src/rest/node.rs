@@ -1,15 +1,46 @@
 //! The routes of a dedicated node: `/metrics`, `/health`, and its workers' internal requests below
 //! `/SOURCE/TARGET`.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::http::StatusCode;
 use axum::response::Response;
+use parking_lot::Mutex;
 use serde_json::json;
 
 use super::{Guard, JSON, METRICS, Request, finish, path, routes, text};
-use crate::dedicated::NodeState;
 use crate::herder::{Herder, NO_URL};
+use crate::{MetricSource, Samples};
+
+/// The part of a node that its listener reads.
+#[derive(Default)]
+pub(crate) struct NodeState {
+    /// `None` until the worker has joined its group.
+    pub(crate) herders: Mutex<BTreeMap<[String; 2], Option<Arc<Herder>>>>,
+    pub(crate) sources: Mutex<Vec<Arc<dyn MetricSource>>>,
+}
+
+impl NodeState {
+    pub(crate) fn waiting(&self) -> Vec<String> {
+        let herders = self.herders.lock();
+        let waiting = herders
+            .iter()
+            .filter(|(_, it)| it.as_ref().is_none_or(|it| it.role.borrow().leader_url.is_none()));
+        waiting.map(|(flow, _)| flow.join("->")).collect()
+    }
+
+    fn metrics(&self) -> Samples {
+        let mut samples = Samples::default();
+        for ([source, target], herder) in &*self.herders.lock() {
+            if let Some(herder) = herder {
+                herder.collect_metrics(&[("source", source), ("target", target)], &mut samples);
+            }
+        }
+        self.sources.lock().iter().for_each(|source| source.collect(&mut samples));
+        samples
+    }
+}
 
 pub(super) struct NodeApi {
     pub(super) node: Arc<NodeState>,

@@ -62,11 +62,17 @@ pub(super) async fn validate(request: &Request) -> Answer {
             format!("Included connector type {class} does not match request type {name}"),
         ));
     }
-    let findings = validation::validate(&request.herder, &submitted).await;
+    let findings = validation::validate(&request.herder.settings, &request.herder.plugins, &submitted).await;
     let findings = findings.map_err(|error| Refusal::new(500, error.trace()))?;
     let mut answer = findings.to_json(class);
     if request.flag("check") == Some(true) && findings.errors().is_empty() {
-        answer["problems"] = validation::other_side::check(&request.herder, class, &submitted).await;
+        answer["problems"] = validation::other_side::check(
+            &request.herder.settings,
+            &request.herder.plugins,
+            class,
+            &submitted,
+        )
+        .await;
     }
     reply(200, answer)
 }

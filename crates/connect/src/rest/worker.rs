@@ -28,7 +28,7 @@ pub(super) async fn health(request: &Request) -> Answer {
 
 pub(super) async fn metrics(request: &Request) -> Answer {
     let mut samples = Samples::default();
-    crate::metrics::collect(&request.herder, &[], &mut samples);
+    request.herder.collect_metrics(&[], &mut samples);
     Ok(text(200, METRICS, samples.to_string()))
 }
 

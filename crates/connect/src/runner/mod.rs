@@ -28,7 +28,7 @@ use tokio::time::{Instant, sleep};
 pub(crate) use self::pipeline::check_worker_converters;
 use self::tolerance::Tolerance;
 use crate::config::{Config, Harm, Secrets, Settings};
-use crate::herder::Herder;
+use crate::herder::{Herder, Order, RunningJob};
 use crate::job::Job;
 use crate::limits::{PROBATION, TRACE_BYTES_MAX};
 use crate::metrics::{Counter, Counters};
@@ -37,58 +37,33 @@ use crate::store::statuses::{State, Status};
 use crate::unstable::PluginKind;
 use crate::{Background, Error, Plugin, Warnings};
 
-/// The state that a job is to be in; `None` ends it.
-type Order = Option<TargetState>;
-
-/// The herder's side of a running job.
-pub(crate) struct Runner {
-    /// Records of the config topic before this offset have been acted on.
-    pub(crate) config_offset: i64,
-    /// The status that the job reported last.
-    pub(crate) status: watch::Receiver<Status>,
-    orders: watch::Sender<Order>,
-    task: Background,
-}
-
-impl Runner {
-    /// Starts a job that `configs` has.
-    pub(crate) fn start(herder: &Arc<Herder>, job: &Job, configs: &ConfigState) -> Self {
-        let connector = &configs.connectors[&job.connector];
-        let orders = watch::Sender::new(Some(configs.target(&job.connector)));
-        let (reports, status) = watch::channel(herder.status(State::Unassigned));
-        let run = Run {
-            herder: Arc::clone(herder),
-            job: job.clone(),
-            connector_settings: if job.task.is_some() { &connector.applied } else { &connector.settings }
-                .clone(),
-            task_settings: job.task.map(|task| connector.tasks[task as usize].clone()).unwrap_or_default(),
-            config_offset: configs.offset,
-            counters: herder.metrics.register(job),
-            orders: orders.subscribe(),
-            reports,
-            version: None,
-            last_failure: None,
-            warnings: Warnings::default(),
-            skips: Warnings::default(),
-            facts: None,
-            secrets: Secrets::of(&Settings::new(), |_| false),
-        };
-        let running = select(Arc::clone(herder).cancelled().boxed(), run.supervise().boxed());
-        Self {
-            config_offset: configs.offset,
-            status,
-            orders,
-            task: Background::spawn(running.map(drop).boxed()),
-        }
-    }
-
-    pub(crate) fn order(&self, order: Order) {
-        self.orders.send_if_modified(|known| std::mem::replace(known, order) != order);
-    }
-
-    /// Waits for the job to end. Dropping the future cancels the job.
-    pub(crate) async fn ended(self) {
-        self.task.join().await;
+/// Starts a job that `configs` has.
+pub(crate) fn start(herder: &Arc<Herder>, job: &Job, configs: &ConfigState) -> RunningJob {
+    let connector = &configs.connectors[&job.connector];
+    let orders = watch::Sender::new(Some(configs.target(&job.connector)));
+    let (reports, status) = watch::channel(herder.status(State::Unassigned));
+    let run = Run {
+        herder: Arc::clone(herder),
+        job: job.clone(),
+        connector_settings: if job.task.is_some() { &connector.applied } else { &connector.settings }.clone(),
+        task_settings: job.task.map(|task| connector.tasks[task as usize].clone()).unwrap_or_default(),
+        config_offset: configs.offset,
+        counters: herder.metrics.register(job),
+        orders: orders.subscribe(),
+        reports,
+        version: None,
+        last_failure: None,
+        warnings: Warnings::default(),
+        skips: Warnings::default(),
+        facts: None,
+        secrets: Secrets::of(&Settings::new(), |_| false),
+    };
+    let running = select(Arc::clone(herder).cancelled().boxed(), run.supervise().boxed());
+    RunningJob {
+        config_offset: configs.offset,
+        status,
+        orders,
+        task: Background::spawn(running.map(drop).boxed()),
     }
 }
 

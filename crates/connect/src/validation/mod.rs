@@ -10,9 +10,9 @@ use self::findings::Findings;
 pub(crate) use self::findings::definition_json;
 use self::versions::VersionRange;
 use crate::config::{Harm, Pattern, Settings};
-use crate::herder::{Herder, Refusal};
 use crate::unstable::{PluginKind, PluginRole, SourceFactory, items};
 pub(crate) use crate::unstable::{definitions, versions};
+use crate::worker_settings::{ExactlyOnce, WorkerSettings};
 use crate::{Error, Plugin, Plugins};
 
 /// Settings as a request has them: a value may be null.
@@ -24,34 +24,20 @@ const JAVA_PLUGINS: &str = "Klamm runs no Java plug-ins. Run this one in Apache 
     brokers as bootstrap.servers and with a group.id and storage topics of its own; see docs/connect.md";
 const DEAD_LETTERS: &str = "errors.deadletterqueue.topic.name";
 
-/// Returns the settings to store, or all that is wrong with them.
-pub(crate) async fn accept(herder: &Herder, submitted: &Submitted) -> Result<Settings, Refusal> {
-    let refusal =
-        |error: Error| Refusal::new(if error.class() == BAD_REQUEST { 400 } else { 500 }, error.message());
-    let findings = validate(herder, submitted).await.map_err(refusal)?;
-    let errors = findings.errors();
-    if errors.is_empty() {
-        return Ok(without_nulls(submitted));
-    }
-    let message = format!(
-        "Connector configuration is invalid and contains the following {} error(s):\n{}\nYou can also find the above list of \
-         errors at the endpoint `/connector-plugins/{{connectorType}}/config/validate`",
-        errors.len(),
-        errors.join("\n")
-    );
-    Err(Refusal::new(400, message))
-}
-
 /// Fails only if the settings cannot be examined at all.
-pub(crate) async fn validate(herder: &Herder, submitted: &Submitted) -> Result<Findings, Error> {
+pub(crate) async fn validate(
+    worker: &WorkerSettings,
+    plugins: &Plugins,
+    submitted: &Submitted,
+) -> Result<Findings, Error> {
     let written = without_nulls(submitted);
-    let resolved = herder.settings.resolve(&written);
+    let resolved = worker.resolve(&written);
     let given = submitted.keys().map(|name| (name.clone(), resolved.get(name).cloned())).collect();
     let mut validation =
-        Validation { herder, given: &given, resolved: &resolved, findings: Findings::default() };
+        Validation { worker, plugins, given: &given, resolved: &resolved, findings: Findings::default() };
     let class = validation.text("connector.class").ok_or_else(|| no_class(&written))?;
-    let plugin = find_connector(&herder.plugins, class)
-        .map_err(|error| Error::of_class(BAD_REQUEST, error.message()))?;
+    let plugin =
+        find_connector(plugins, class).map_err(|error| Error::of_class(BAD_REQUEST, error.message()))?;
     let range = VersionRange::parse(validation.text("connector.plugin.version"));
     if let Err(problem) = range.map_err(|problem| Error::of_class(BAD_REQUEST, problem))?.check(plugin) {
         validation.findings.validate("", &definitions::for_any_connector(plugin), &given);
@@ -98,7 +84,8 @@ fn no_class(settings: &Settings) -> Error {
 }
 
 struct Validation<'a> {
-    herder: &'a Herder,
+    worker: &'a WorkerSettings,
+    plugins: &'a Plugins,
     /// With variables resolved.
     given: &'a Submitted,
     /// The same without nulls.
@@ -166,7 +153,7 @@ impl<'a> Validation<'a> {
         const SUPPORT: &str = "exactly.once.support";
         const BOUNDARY: &str = "transaction.boundary";
         if self.text(SUPPORT).is_some_and(|text| text.eq_ignore_ascii_case("required")) {
-            if !self.herder.is_exactly_once() {
+            if self.worker.exactly_once != ExactlyOnce::Enabled {
                 self.findings
                     .error(SUPPORT, "This worker does not have exactly-once source support enabled.");
             }
@@ -224,9 +211,9 @@ impl<'a> Validation<'a> {
 
     fn consumer_group(&mut self) {
         const OVERRIDE: &str = "consumer.override.group.id";
-        let group = &self.herder.settings.group;
+        let group = &self.worker.group;
         let (setting, whose) = match (self.text(OVERRIDE), self.text("name")) {
-            _ if self.herder.settings.is_standalone => return,
+            _ if self.worker.is_standalone => return,
             (Some(own), _) if own == group => (OVERRIDE, own.to_owned()),
             (None, Some(name)) if format!("connect-{name}") == *group => {
                 ("name", format!("for sink connector named {name}"))
@@ -239,8 +226,8 @@ impl<'a> Validation<'a> {
 
     /// Checks the overrides of those clients that the connector will have.
     fn overrides(&mut self, plugin: &Plugin) {
-        let has_offsets_topic =
-            self.herder.is_exactly_once() || self.filled("offsets.storage.topic").is_some();
+        let has_offsets_topic = self.worker.exactly_once == ExactlyOnce::Enabled
+            || self.filled("offsets.storage.topic").is_some();
         let creates_topics = self.resolved.keys().any(|name| name.starts_with("topic.creation."));
         let clients: &[&str] = match plugin.kind() {
             PluginKind::Source(_) if !has_offsets_topic && !creates_topics => &["producer"],
@@ -255,7 +242,7 @@ impl<'a> Validation<'a> {
             };
             let found = self.findings.value(name);
             found.value = Some(value.clone());
-            found.errors.extend(self.herder.settings.check_override(setting).err());
+            found.errors.extend(self.worker.check_override(setting).err());
         }
     }
 }

@@ -4,17 +4,22 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use super::{Submitted, find_connector, without_nulls};
-use crate::Problem;
 use crate::config::Secrets;
-use crate::herder::Herder;
 use crate::limits::CHECK_TIMEOUT;
 use crate::unstable::PluginKind;
+use crate::worker_settings::WorkerSettings;
+use crate::{Plugins, Problem};
 
 /// Returns the problems of valid settings as JSON. A check that cannot be made is a problem too.
-pub(crate) async fn check(herder: &Herder, class: &str, submitted: &Submitted) -> Value {
+pub(crate) async fn check(
+    worker: &WorkerSettings,
+    plugins: &Plugins,
+    class: &str,
+    submitted: &Submitted,
+) -> Value {
     let written = without_nulls(submitted);
-    let settings = herder.settings.resolve(&written);
-    let Ok(plugin) = find_connector(&herder.plugins, class.trim()) else { return json!([]) };
+    let settings = worker.resolve(&written);
+    let Ok(plugin) = find_connector(plugins, class.trim()) else { return json!([]) };
     let definition = plugin.config();
     let secrets = Secrets::of(&settings, |name| {
         definition.is_password(name) || written.get(name) != settings.get(name)

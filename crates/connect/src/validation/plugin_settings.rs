@@ -18,8 +18,8 @@ impl<'a> Validation<'a> {
     pub(super) fn with_worker_converters(&self, mut definition: ConfigDef) -> ConfigDef {
         for (part, role) in CONVERTERS {
             let name = format!("{part}.converter");
-            let default: String = self.herder.settings.config.get(&name).unwrap_or_default();
-            let used = self.herder.plugins.any(self.text(&name).unwrap_or(&default));
+            let default: String = self.worker.config.get(&name).unwrap_or_default();
+            let used = self.plugins.any(self.text(&name).unwrap_or(&default));
             let class = definition
                 .setting(&name)
                 .map(|it| it.clone().default(default).recommended(self.classes(role)));
@@ -100,7 +100,7 @@ impl<'a> Validation<'a> {
             .recommended(self.classes(role))
             .doc(format!("The class of {alias}."));
         let mut version = definitions::version(&format!("{prefix}plugin.version"));
-        if let Some(plugin) = self.text(&class.name).and_then(|class| self.herder.plugins.any(class)) {
+        if let Some(plugin) = self.text(&class.name).and_then(|class| self.plugins.any(class)) {
             version = definitions::version_of(version, plugin);
         }
         ConfigDef::new().define(shown(class, 0, "type")).define(shown(version, 1, "version"))
@@ -109,8 +109,7 @@ impl<'a> Validation<'a> {
     /// Returns the plug-in that a setting names, or notes why it cannot be used.
     fn plugin(&mut self, setting: &str, prefix: &str, role: PluginRole) -> Option<&'a Plugin> {
         let class = self.text(setting)?;
-        let Some(plugin) = self.herder.plugins.any(class).filter(|plugin| plugin.roles().contains(&role))
-        else {
+        let Some(plugin) = self.plugins.any(class).filter(|plugin| plugin.roles().contains(&role)) else {
             self.findings.error(setting, self.class_problem(setting, class, role));
             return None;
         };
@@ -128,7 +127,7 @@ impl<'a> Validation<'a> {
             self.classes(role).into_iter().filter(|it| it.starts_with(&format!("{class}$"))).collect();
         if !variants.is_empty() {
             format!("This class is abstract and cannot be created. Did you mean {}?", variants.join(", "))
-        } else if self.herder.plugins.any(class).is_some() || class.starts_with("java.") {
+        } else if self.plugins.any(class).is_some() || class.starts_with("java.") {
             format!("Class class {class} does not implement the {role:?} interface")
         } else {
             format!("Invalid value {class} for configuration {setting}: Class {class} could not be found.")
@@ -136,7 +135,7 @@ impl<'a> Validation<'a> {
     }
 
     fn classes(&self, role: PluginRole) -> Vec<&'a str> {
-        self.herder.plugins.listed(role).map(Plugin::class).collect()
+        self.plugins.listed(role).map(Plugin::class).collect()
     }
 }
 

@@ -5,22 +5,7 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 
-/// The name of a field with its quotes and colon. A schema keeps them, so that no record has to look for escapes.
-#[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Label {
-    pub(super) text: [u8; 32],
-    pub(super) length: u8,
-}
-
-impl Label {
-    /// `None` if the name is long or needs an escape.
-    pub(crate) fn new(name: &str) -> Option<Self> {
-        let (mut text, length) = ([b'"'; 32], name.len() + 3);
-        *text.get_mut(length - 1)? = b':';
-        text[1..][..name.len()].copy_from_slice(name.as_bytes());
-        find_escaped(name).is_none().then_some(Self { text, length: length as u8 })
-    }
-}
+use crate::data::label::find_escaped;
 
 /// Writes a JSON string as Java's converters do.
 pub fn put_string(out: &mut String, text: &str) {
@@ -78,29 +63,6 @@ pub(super) fn prefix<const N: usize>(out: &mut Vec<u8>, bytes: &[u8; N], length:
     out.truncate(end);
 }
 
-/// Java also escapes the characters beyond the Basic Multilingual Plane, whose first byte is 0xf0 or more.
-const fn is_escaped(byte: u8) -> bool {
-    (byte < 0x20) | (byte == b'"') | (byte == b'\\') | (byte >= 0xf0)
-}
-
-/// Returns the place of the first byte that needs an escape.
-#[inline]
-fn find_escaped(text: &str) -> Option<usize> {
-    const TABLE: [bool; 256] = {
-        let (mut table, mut byte) = ([false; 256], 0);
-        while byte < table.len() {
-            table[byte] = is_escaped(byte as u8);
-            byte += 1;
-        }
-        table
-    };
-    // Without an early exit, the bytes of a chunk are tested at once.
-    let is_plain =
-        |chunk: &&[u8; 16]| chunk.iter().fold(0, |found, it| found | u8::from(is_escaped(*it))) == 0;
-    let start = 16 * text.as_bytes().as_chunks().0.iter().take_while(is_plain).count();
-    text.as_bytes()[start..].iter().position(|byte| TABLE[usize::from(*byte)]).map(|at| start + at)
-}
-
 #[inline]
 fn escape(mut text: &str, mut put: impl FnMut(&str)) {
     while let Some(at) = find_escaped(text) {
@@ -138,15 +100,6 @@ mod tests {
             integer(&mut out, number);
             assert_eq!(out, format!("x{number}").as_bytes());
         }
-    }
-
-    #[test]
-    fn a_label_is_the_name_as_a_string() {
-        let text = |name: &str| Label::new(name).map(|it| it.text[..it.length.into()].to_vec());
-        for name in ["", "ä", &"n".repeat(29)] {
-            assert_eq!(text(name), Some(format!("\"{name}\":").into_bytes()));
-        }
-        assert_eq!([text(&"n".repeat(30)), text("a\"b")], [None, None]);
     }
 
     #[test]

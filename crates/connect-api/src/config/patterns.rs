@@ -3,8 +3,8 @@
 use klamm_config::pattern::{MatchError, Pattern, PatternError};
 use regex::Regex;
 
+use super::Setting;
 use crate::Error;
-use crate::config::Setting;
 use crate::data::java_text::illegal_argument;
 
 /// A required pattern for topic names.

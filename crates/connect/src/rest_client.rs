@@ -3,10 +3,11 @@
 use reqwest::{Client, Method, RequestBuilder, Url};
 use serde_json::Value;
 
-use super::JSON;
 use crate::limits::REQUEST_TIMEOUT;
 use crate::validation::BAD_REQUEST;
 use crate::{Context, Error};
+
+pub(crate) const JSON: &str = "application/json";
 
 /// Calls the REST API of a Klamm or Kafka Connect worker.
 #[derive(Clone)]

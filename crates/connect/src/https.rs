@@ -8,7 +8,7 @@ use crate::config::Config;
 use crate::{Context, Error};
 
 /// `setting` is `listeners` or `admin.listeners`.
-pub(super) fn acceptor(config: &Config, setting: &str) -> Result<TlsAcceptor, Error> {
+pub(crate) fn acceptor(config: &Config, setting: &str) -> Result<TlsAcceptor, Error> {
     TlsAcceptor::new(&security(config, setting)).context(format!("Cannot serve HTTPS ({setting})"))
 }
 
