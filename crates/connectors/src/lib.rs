@@ -14,10 +14,10 @@
 #![cfg_attr(not(feature = "all"), allow(dead_code))]
 
 mod adjustment;
+#[cfg(any(feature = "postgres", feature = "mysql", feature = "mongodb"))]
+mod capture;
 mod choice;
 mod confluent;
-#[cfg(any(feature = "postgres", feature = "mysql", feature = "mongodb"))]
-mod debezium;
 mod dial;
 mod exec;
 mod files;

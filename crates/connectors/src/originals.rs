@@ -149,7 +149,7 @@ pub(crate) static DEBEZIUM_POSTGRES: std::sync::LazyLock<Vec<NameRule>> = std::s
                 && settings.get("database.dbname").is_some_and(|name| name.trim() == value)
         }),
     ];
-    [&own, crate::debezium::RULES].concat()
+    [&own, crate::capture::RULES].concat()
 });
 
 /// Under the short names, the driver passes over the parameters of JDBC.

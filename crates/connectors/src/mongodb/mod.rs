@@ -20,7 +20,7 @@ mod url;
 use klamm_connect_api::config::Config;
 use klamm_connect_api::{Error, Plugin};
 
-use crate::debezium::{choice, chosen};
+use crate::capture::{choice, chosen};
 
 /// The collection in which the sink notes its writers. The source leaves it out.
 const FENCES: &str = "__klamm_fences";

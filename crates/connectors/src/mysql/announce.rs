@@ -11,7 +11,7 @@ use super::definition::{Column, Definition, Family};
 use super::settings::{Capture, Origin};
 use super::table::qualified;
 use super::wire::{literal, quoted};
-use crate::debezium::{Name, Phase, logical};
+use crate::capture::{Name, Phase, logical};
 
 static COLUMN: LazyLock<Schema> = LazyLock::new(|| {
     let (text, number, flag) =

@@ -13,7 +13,7 @@ use super::ddl::{Body, Change, Statement};
 use super::definition::Definition;
 use super::position::Position;
 use super::settings::Capture;
-use crate::debezium::{Name, Secrets, pack, unpack};
+use crate::capture::{Name, Secrets, pack, unpack};
 use crate::limits::{DEFINITIONS_BYTES_MAX, DROPPED_TABLES_MAX};
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]

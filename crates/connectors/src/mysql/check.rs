@@ -7,7 +7,7 @@ use super::database::Database;
 use super::settings::Capture;
 use super::table::{dotted, qualified};
 use super::wire::{columns, literal};
-use crate::debezium::Name;
+use crate::capture::Name;
 
 const DAY_S: u64 = 86_400;
 

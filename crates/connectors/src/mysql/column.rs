@@ -10,7 +10,7 @@ use super::charset::Charset;
 use super::ddl::NOW;
 use super::definition::{Column, Family};
 use super::wire::{Cursor, literal, text};
-use crate::debezium::{DecimalMode, Modes, iso_clock, logical, zoned_timestamp};
+use crate::capture::{DecimalMode, Modes, iso_clock, logical, zoned_timestamp};
 use crate::types::{from_hex, to_hex};
 
 /// The settings that choose the forms of values.

@@ -12,7 +12,7 @@ use super::definition::Definition;
 use super::settings::Capture;
 use super::table::{Table, qualified};
 use super::wire::{Connection, Malformed, columns, text};
-use crate::debezium::Name;
+use crate::capture::Name;
 
 const VARIABLES: &str = "'log_bin', 'binlog_format', 'binlog_row_image', 'binlog_row_metadata', 'gtid_mode', \
                          'binlog_row_value_options', 'lower_case_table_names', 'log_slave_updates', \

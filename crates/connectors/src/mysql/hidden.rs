@@ -1,4 +1,4 @@
-//! Carries the catalog's [`Secrets`](crate::debezium::Secrets) through the statements that rename columns and tables.
+//! Carries the catalog's [`Secrets`](crate::capture::Secrets) through the statements that rename columns and tables.
 //!
 //! A statement never halts the task, since the definitions may already be ahead of the position then. The first row
 //! that would publish a hidden column does.
@@ -13,7 +13,7 @@ use super::definition::Definition;
 use super::lookup::redefined;
 use super::settings::Capture;
 use super::table::{dotted, qualified};
-use crate::debezium::Name;
+use crate::capture::Name;
 
 impl Catalog {
     /// Fails if rows of this definition would publish a hidden column. `today` is the server's present definition.

@@ -13,7 +13,7 @@ use super::database::Database;
 use super::ddl::Statement;
 use super::definition::Definition;
 use super::position::Position;
-use crate::debezium::Name;
+use crate::capture::Name;
 
 const ATTEMPTS: usize = 5;
 

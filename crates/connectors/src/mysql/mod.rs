@@ -41,10 +41,10 @@ use self::position::Position;
 use self::settings::{Capture, SnapshotMode, halt};
 use self::snapshot::Snapshot;
 use self::stream::Stream;
-use crate::debezium::{Backlog, stall};
+use crate::capture::{Backlog, stall};
 
 pub(crate) static RULES: LazyLock<Vec<NameRule>> =
-    LazyLock::new(|| [crate::originals::MYSQL_SOURCE, crate::debezium::RULES].concat());
+    LazyLock::new(|| [crate::originals::MYSQL_SOURCE, crate::capture::RULES].concat());
 
 /// The parameter chooses only the names in events and the default for TLS. Either reads both servers.
 pub(crate) struct Source<const IS_MARIADB: bool>(Capture);

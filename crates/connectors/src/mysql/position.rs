@@ -9,7 +9,7 @@ use klamm_connect_api::data::{Map, Value};
 
 use super::binlog::{GtidSet, Place};
 use super::table::KeyText;
-use crate::debezium::Name;
+use crate::capture::Name;
 
 /// Counts of rows by `DATABASE.TABLE`. They hold on a replica too, whose events are cut differently.
 pub(super) type RowCounts = BTreeMap<String, u64>;

@@ -8,7 +8,7 @@ use super::binlog::Reading;
 use super::column::Forms;
 use super::table::dotted;
 use super::wire::Server;
-use crate::debezium::{Common, Filter, Name, Phase, Style, choice, chosen, source_schema, source_values};
+use crate::capture::{Common, Filter, Name, Phase, Style, choice, chosen, source_schema, source_values};
 
 const BUILT_IN: [&str; 4] = ["mysql", "sys", "performance_schema", "information_schema"];
 const ONLY_CAPTURED: &str = "schema.history.internal.store.only.captured.tables.ddl";

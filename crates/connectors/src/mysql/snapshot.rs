@@ -18,7 +18,7 @@ use super::settings::{Capture, Origin};
 use super::table::{KeyText, Table, dotted, qualified};
 use super::wire::Rows;
 use super::{announce, cut, identity};
-use crate::debezium::{Change, Name, Op, Phase, stall};
+use crate::capture::{Change, Name, Op, Phase, stall};
 use crate::limits::{BATCH_BYTES, BATCH_RECORDS};
 
 /// The server's codes for a table or column that the user may not read.

@@ -12,7 +12,7 @@ use super::column::{Converter, Flaw};
 use super::definition::Definition;
 use super::settings::Capture;
 use super::wire::{Cursor, Rows, is_set, quoted};
-use crate::debezium::{self, Name};
+use crate::capture::{self, Name};
 
 /// The columns of a key, each with its value in SQL.
 pub(super) type KeyText = Vec<(String, String)>;
@@ -21,7 +21,7 @@ pub(super) struct Table {
     pub(super) name: Name,
     /// `DATABASE.TABLE`.
     pub(super) dotted: String,
-    pub(super) events: debezium::Table,
+    pub(super) events: capture::Table,
     /// The places of the columns of the table's own key.
     pub(super) key: Vec<usize>,
     columns: Vec<Column>,
@@ -56,7 +56,7 @@ impl Table {
             ));
         }
         let described =
-            Vec::from_iter(converters.iter().map(|Converter { column, schema, .. }| debezium::Column {
+            Vec::from_iter(converters.iter().map(|Converter { column, schema, .. }| capture::Column {
                 name: column.name.clone(),
                 schema: Some(schema.clone()),
                 type_name: column.full_type_name(),
@@ -64,7 +64,7 @@ impl Table {
                 scale: column.scale.map(|scale| scale as i32),
             }));
         let key = Vec::from_iter(definition.key.iter().filter_map(|name| definition.index_of(name)));
-        let events = debezium::Table::new(&capture.common, name, &described, &key, &capture.source)?;
+        let events = capture::Table::new(&capture.common, name, &described, &key, &capture.source)?;
         let is_signal = capture.common.is_signal_table(&name.0, &name.1);
         let column = |(index, mut converter): (usize, Converter)| {
             converter.trims_fractions = !key.contains(&index) && !events.key_columns().contains(&index);

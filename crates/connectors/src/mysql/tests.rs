@@ -12,7 +12,7 @@ use super::lookup::Proven;
 use super::position::Position;
 use super::settings::Capture;
 use super::wire::Cursor;
-use crate::debezium::Name;
+use crate::capture::Name;
 use crate::types::from_hex;
 
 const UUID: &str = "3e11fa47-71ca-11e1-9e33-c80aa9429562";

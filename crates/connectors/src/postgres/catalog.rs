@@ -9,7 +9,7 @@ use super::pgoutput::{Column, Relation, Row, malformed};
 use super::settings::{Capture, SnapshotMode};
 use super::table::Table;
 use super::type_catalog::Types;
-use crate::debezium::Name;
+use crate::capture::Name;
 
 /// An expression for the end of the log that the stream can read.
 pub(super) const LOG_END: &str =

@@ -15,7 +15,7 @@ use super::source::{self, Origin};
 use super::table::Table;
 use super::watch::Shared;
 use super::{catalog, toast};
-use crate::debezium::{Op, Phase, TransactionCounts};
+use crate::capture::{Op, Phase, TransactionCounts};
 
 /// A message outside of transactions comes before a transaction that commits at its position.
 const BEFORE_TRANSACTION: i64 = -1;

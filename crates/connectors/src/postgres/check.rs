@@ -11,7 +11,7 @@ use super::settings::{Capture, PublicationMode, SnapshotMode};
 use super::start::FAILOVER_VERSION;
 use super::table::Table;
 use super::{flaws, publication};
-use crate::debezium::Name;
+use crate::capture::Name;
 
 const OLDEST_VERSION: u32 = 13;
 const RESTART: &str = "-- then restart the server";

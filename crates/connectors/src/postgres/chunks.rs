@@ -18,7 +18,7 @@ use super::settings::Capture;
 use super::source::Origin;
 use super::table::Table;
 use super::watch::Shared;
-use crate::debezium::{Backlog, Job, Name, Op, Phase, Window};
+use crate::capture::{Backlog, Job, Name, Op, Phase, Window};
 use crate::limits::EVENT_BATCH_BYTES;
 
 const PROGRESS: &str = "snapshots";

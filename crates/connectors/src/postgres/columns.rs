@@ -5,8 +5,8 @@ use klamm_connect_api::data::{Schema, Value};
 use super::literals::array;
 use super::pgoutput::Column;
 use super::settings::Capture;
+use crate::capture::DecimalMode;
 use crate::change::UNAVAILABLE;
-use crate::debezium::DecimalMode;
 use crate::types::Kind;
 
 /// The ids of a type and of its array.

@@ -10,7 +10,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::pgoutput::{Row, column_names, malformed};
 use super::tls::Tls;
-use crate::debezium::Style;
+use crate::capture::Style;
 use crate::dial::{Address, Socket};
 use crate::limits::CONNECT_TIMEOUT;
 

@@ -8,7 +8,7 @@ use super::catalog::qualified;
 use super::connection::Connection;
 use super::identity::{Chosen, Publication};
 use super::settings::Capture;
-use crate::debezium::Name;
+use crate::capture::Name;
 
 /// A condition on the table `c`: PostgreSQL would refuse its updates if it had `REPLICA IDENTITY FULL`.
 pub(super) const FULL_IS_HARMFUL: &str = "current_setting('server_version_num')::int >= 180000 AND EXISTS (

@@ -5,7 +5,7 @@ use klamm_connect_api::data::{DAY_MS, Decimal, Map, Schema, Type, Value, json};
 use super::literals::{self, Interval};
 use super::settings::Capture;
 use super::shapes::Shape;
-use crate::debezium::{DecimalMode, TimeMode, iso_clock, logical, zoned_timestamp};
+use crate::capture::{DecimalMode, TimeMode, iso_clock, logical, zoned_timestamp};
 use crate::types::{from_hex, parse_micros, parse_time};
 
 const DAY_US: i64 = DAY_MS * 1000;

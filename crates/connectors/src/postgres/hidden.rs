@@ -14,7 +14,7 @@ use super::catalog::{name_in, qualified};
 use super::connection::Connection;
 use super::pgoutput::{Relation, Row, malformed};
 use super::settings::Capture;
-use crate::debezium::{Name, Secrets, pack, unpack};
+use crate::capture::{Name, Secrets, pack, unpack};
 
 const PART: &str = "columns";
 

@@ -11,7 +11,7 @@ use klamm_connect_api::Error;
 use klamm_connect_api::data::{Map, Value};
 
 use super::membership::Membership;
-use crate::debezium::{Name, pack, unpack};
+use crate::capture::{Name, pack, unpack};
 use crate::limits::DROPPED_TABLES_MAX;
 
 /// Stands for the id of a table that was replaced or has left the publication.

@@ -11,7 +11,7 @@ use super::connection::Connection;
 use super::identity::{Identity, Publication};
 use super::pgoutput::malformed;
 use super::settings::Capture;
-use crate::debezium::Name;
+use crate::capture::Name;
 
 /// This is a stored format.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]

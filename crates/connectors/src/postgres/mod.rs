@@ -53,7 +53,7 @@ use self::connection::Connection;
 use self::settings::{Capture, SnapshotMode};
 use self::start::Start;
 use self::stream::Stream;
-use crate::debezium::{Style, stall};
+use crate::capture::{Style, stall};
 
 /// `postgres-source`, or with `IS_DEBEZIUM` the same under Debezium's class name.
 pub(crate) struct PostgresSource<const IS_DEBEZIUM: bool>(Capture);

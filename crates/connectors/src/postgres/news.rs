@@ -9,7 +9,7 @@ use super::changes::Changes;
 use super::identity::Identity;
 use super::pgoutput::{Relation, Row};
 use super::{hidden, watch};
-use crate::debezium::{Name, Signal};
+use crate::capture::{Name, Signal};
 
 impl Changes<'_> {
     /// Stops a table whose change cannot be sent. If there is no other, the task fails, which keeps the change.

@@ -4,7 +4,7 @@
 use bytes::{Buf, Bytes};
 use klamm_connect_api::Error;
 
-use crate::debezium::{Name, Op};
+use crate::capture::{Name, Op};
 
 /// PostgreSQL counts time from the year 2000.
 const EPOCH_US: i64 = 946_684_800_000_000;

@@ -11,7 +11,7 @@ use super::identity::{Chosen, Identity, Publication};
 use super::pgoutput::malformed;
 use super::settings::{Capture, PublicationMode};
 use super::{flaws, membership};
-use crate::debezium::Name;
+use crate::capture::Name;
 
 /// The comment of a publication that stands in for one of all tables. It must never change.
 const MARK: &str = "Klamm adds the captured tables to this publication.";

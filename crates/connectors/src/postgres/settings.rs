@@ -5,7 +5,7 @@ use klamm_connect_api::{Error, SourceRecord, Warnings};
 
 use super::connection::Server;
 use super::identity::Identity;
-use crate::debezium::{Common, Filter, Name, Patterns, Style, choice, chosen};
+use crate::capture::{Common, Filter, Name, Patterns, Style, choice, chosen};
 
 const AUTOSET: &str = "replica.identity.autoset.values";
 

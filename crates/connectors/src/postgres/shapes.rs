@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use klamm_connect_api::data::{Map, Schema, Struct, Type, Value};
 
-use crate::debezium::logical;
+use crate::capture::logical;
 use crate::types::from_hex;
 
 /// The types of well-known binary, and the flag of PostGIS for a reference system.

@@ -20,7 +20,7 @@ use super::settings::Capture;
 use super::source::Origin;
 use super::table::Table;
 use super::watch;
-use crate::debezium::{Name, Op, Phase, stall};
+use crate::capture::{Name, Op, Phase, stall};
 
 /// Returns the offset of a snapshot that has no row yet.
 pub(super) fn beginning() -> Map {

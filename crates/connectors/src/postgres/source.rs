@@ -7,7 +7,7 @@ use klamm_connect_api::SourceRecord;
 use klamm_connect_api::data::{Schema, Struct, Type, Value};
 
 use super::settings::Capture;
-use crate::debezium::{Name, Phase, TRANSACTION_BLOCK, logical, source_schema, source_values};
+use crate::capture::{Name, Phase, TRANSACTION_BLOCK, logical, source_schema, source_values};
 use crate::names::topic_name;
 
 static RELEASED: LazyLock<Schema> = LazyLock::new(|| {

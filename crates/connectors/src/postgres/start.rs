@@ -9,7 +9,7 @@ use super::identity::{self, Identity, Publication, Slot, System};
 use super::position::Resume;
 use super::settings::{Capture, SnapshotMode};
 use super::{catalog, membership, publication, snapshot, watch};
-use crate::debezium::{Backlog, Name};
+use crate::capture::{Backlog, Name};
 
 pub(super) const FAILOVER_VERSION: u32 = 17;
 

@@ -10,7 +10,7 @@ use super::forms::Form;
 use super::pgoutput::{self, Cell, Relation, Row, malformed};
 use super::settings::Capture;
 use super::source::{self, Origin};
-use crate::debezium::{self, Change, Column, Op, TransactionCounts};
+use crate::capture::{self, Change, Column, Op, TransactionCounts};
 
 pub(super) struct Table<'c> {
     capture: &'c Capture,
@@ -21,7 +21,7 @@ pub(super) struct Table<'c> {
     primary_key: Vec<usize>,
     /// `None` for a column that no event has.
     parsers: Vec<Option<Parser>>,
-    events: debezium::Table,
+    events: capture::Table,
 }
 
 enum Parser {
@@ -55,7 +55,7 @@ impl<'c> Table<'c> {
             parsers.push(parser);
         }
         let events =
-            debezium::Table::new(common, &relation.name, &columns, &primary_key, source::schema(capture))?;
+            capture::Table::new(common, &relation.name, &columns, &primary_key, source::schema(capture))?;
         for (index, parser) in parsers.iter_mut().enumerate() {
             parser.take_if(|_| !events.wants(index));
         }
@@ -211,7 +211,7 @@ impl<'c> Table<'c> {
         if is_relaxed {
             let (common, source) = (&self.capture.common, source::schema(self.capture));
             self.events =
-                debezium::Table::new(common, &self.relation.name, &self.columns, &self.primary_key, source)?;
+                capture::Table::new(common, &self.relation.name, &self.columns, &self.primary_key, source)?;
         }
         Ok(())
     }

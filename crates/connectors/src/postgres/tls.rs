@@ -8,7 +8,7 @@ use klamm_connect_api::{Context, Error};
 use klamm_net::SecuritySettings;
 use klamm_net::tls::TlsConnector;
 
-use crate::debezium::Style;
+use crate::capture::Style;
 
 const MODES: &[&str] = &["disable", "allow", "prefer", "require", "verify-ca", "verify-full"];
 

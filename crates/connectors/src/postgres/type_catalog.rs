@@ -10,7 +10,7 @@ use super::forms::Form;
 use super::pgoutput::{self, malformed};
 use super::settings::Capture;
 use super::shapes::Shape;
-use crate::debezium::{Column, logical};
+use crate::capture::{Column, logical};
 
 /// The ids below belong to PostgreSQL's own types.
 const FIRST_USER_ID: u32 = 16384;

@@ -17,7 +17,7 @@ use super::hidden::{self, Hidden};
 use super::identity::{Chosen, Identity};
 use super::settings::Capture;
 use super::{membership, publication};
-use crate::debezium::{Backlog, Name};
+use crate::capture::{Backlog, Name};
 
 const SUBJECT: &str = "watch";
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);

@@ -7,7 +7,7 @@ use klamm_connect_api::Error;
 use klamm_connect_api::config::{Config, ConfigDef, Setting, Settings};
 
 use super::position::malformed;
-use crate::debezium::{Filter, Patterns};
+use crate::capture::{Filter, Patterns};
 use crate::limits::MONGODB_NAMES_MAX;
 use crate::mongodb::FENCES;
 use crate::mongodb::extended_json::{self, check_depth};

@@ -4,7 +4,7 @@
 //! the options of ENUM and SET, and the primary key.
 
 use super::Storage;
-use crate::debezium::Name;
+use crate::capture::Name;
 use crate::mysql::cell::code;
 use crate::mysql::wire::{Cursor, Malformed, is_set, text};
 

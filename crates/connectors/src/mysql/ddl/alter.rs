@@ -2,7 +2,7 @@
 
 use super::column::{self, Declared, Key, NO_COLUMN, Position};
 use super::tokens::Tokens;
-use crate::debezium::Name;
+use crate::capture::Name;
 use crate::mysql::definition::{Column, Definition};
 
 #[derive(Debug, Clone, PartialEq)]

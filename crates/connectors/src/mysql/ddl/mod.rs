@@ -11,7 +11,7 @@ pub(super) use self::alter::Change;
 pub(super) use self::column::NOW;
 pub(super) use self::tokens::Session;
 use self::tokens::{Token, Tokens};
-use crate::debezium::Name;
+use crate::capture::Name;
 
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Statement {

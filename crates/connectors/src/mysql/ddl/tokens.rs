@@ -1,6 +1,6 @@
 //! Splits a statement into words, names, strings and signs, as the server does.
 
-use crate::debezium::Name;
+use crate::capture::Name;
 
 const REAL_AS_FLOAT: u64 = 1;
 const ANSI_QUOTES: u64 = 1 << 2;

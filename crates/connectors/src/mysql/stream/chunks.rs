@@ -7,7 +7,7 @@ use klamm_connect_api::data::Value;
 use tokio::time::Instant;
 
 use super::Stream;
-use crate::debezium::{Backlog, Change, Job, Name, Op, Phase, Signal, Window};
+use crate::capture::{Backlog, Change, Job, Name, Op, Phase, Signal, Window};
 use crate::limits::EVENT_BATCH_BYTES;
 use crate::mysql::binlog::{Gtid, Place};
 use crate::mysql::cut;

@@ -24,7 +24,7 @@ use super::identity;
 use super::position::{Position, RowCounts};
 use super::settings::{Capture, Origin, halt};
 use super::wire::Cursor;
-use crate::debezium::{Backlog, TransactionCounts};
+use crate::capture::{Backlog, TransactionCounts};
 use crate::limits::{BATCH_BYTES, BATCH_RECORDS};
 
 /// The server sends two heartbeats a second, but none while it looks for a position.

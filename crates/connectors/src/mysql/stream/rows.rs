@@ -6,7 +6,7 @@ use klamm_connect_api::Error;
 use klamm_connect_api::data::Value;
 
 use super::Stream;
-use crate::debezium::{Change, Name, Op, Phase};
+use crate::capture::{Change, Name, Op, Phase};
 use crate::limits::MAPPINGS_MAX;
 use crate::mysql::binlog::{Event, RowChange, RowsEvent, Storage, TableMap, kind};
 use crate::mysql::definition::Definition;

@@ -4,7 +4,7 @@ use klamm_connect_api::Error;
 use klamm_connect_api::data::Value;
 
 use super::Stream;
-use crate::debezium::{Change, Name, Op, Phase};
+use crate::capture::{Change, Name, Op, Phase};
 use crate::mysql::binlog::{Event, Query};
 use crate::mysql::catalog::renamed;
 use crate::mysql::ddl::{self, Body, Statement};

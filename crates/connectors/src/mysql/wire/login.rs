@@ -12,7 +12,7 @@ use tokio_rustls::rustls::pki_types::SubjectPublicKeyInfoDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 
 use super::{Connection, Cursor, Malformed, PACKET_BYTES_MAX, framed, text};
-use crate::debezium::{choice, chosen};
+use crate::capture::{choice, chosen};
 use crate::dial::Address;
 use crate::limits::CONNECT_TIMEOUT;
 
