@@ -66,6 +66,7 @@
 //! - No request waits for ever.
 
 mod admin;
+mod assignor;
 mod backoff;
 mod classic_member;
 mod clock;
@@ -76,6 +77,7 @@ mod connection;
 mod consumer;
 mod erased;
 mod error;
+mod group;
 mod in_flight;
 mod producer;
 mod topic_partition;
@@ -85,6 +87,7 @@ pub use klamm_protocol::{ErrorCode, Uuid};
 pub use klamm_records::{Compression, Header, Headers, Record, RecordError};
 
 pub use self::admin::*;
+pub use self::assignor::Assignor;
 pub use self::classic_member::{ClassicMember, Generation};
 pub use self::cluster::{Broker, Partition, Topic};
 pub use self::compacted_log::{CompactedLog, CompactedLogError, LogProgress};
@@ -92,17 +95,16 @@ pub use self::config::{
     Acks, AdminConfig, AutoOffsetReset, ClientConfig, ConfigBuilder, ConfigError, ConsumerConfig,
     GroupProtocol, IsolationLevel, ProducerConfig,
 };
-pub use self::consumer::group::assignor::Assignor;
 pub use self::consumer::share::{Acknowledgement, ShareConsumer, ShareRecords};
 pub use self::consumer::streams::{
-    StreamsEndpoint, StreamsMember, StreamsNews, StreamsProfile, StreamsStatus, StreamsTask, StreamsTasks,
-    Subtopology,
+    StreamsEndpoint, StreamsMember, StreamsNews, StreamsProfile, StreamsStatus,
 };
 pub use self::consumer::{
-    CommitError, ConsumeError, Consumer, ConsumerRecord, CorruptBatch, Event, GroupMetadata,
-    Iter as RecordsIter, RecordStream, Records, StartAt,
+    CommitError, ConsumeError, Consumer, ConsumerRecord, CorruptBatch, Event, Iter as RecordsIter,
+    RecordStream, Records, StartAt,
 };
 pub use self::error::{BrokerName, ConnectError, RequestError};
+pub use self::group::offsets::GroupMetadata;
 pub use self::producer::{
     Delivered, Delivery, DeliveryError, OwnedRecord, ProduceError, Producer, ProducerRecord, ProducerSink,
     SendError, TransactionError, crc32_partition_for_key, murmur2, partition_for_key,

@@ -7,8 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::error::{ProcessResult, TopologyError};
-use crate::runtime::{FailureResponse, RestoreEvent, StreamsError};
-use crate::task::{ErrorHandler, LogAndContinue, LogAndFail};
+use crate::error_handler::{ErrorHandler, LogAndContinue, LogAndFail};
+use crate::restore_event::RestoreEvent;
+use crate::streams_error::{FailureResponse, StreamsError};
 
 /// What is promised about records when something fails.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

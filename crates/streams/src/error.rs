@@ -3,6 +3,8 @@
 use std::error::Error;
 use std::fmt;
 
+use crate::limits::KEY_BYTES_MAX;
+
 /// An error of any type, as user code returns it.
 pub type BoxError = Box<dyn Error + Send + Sync>;
 
@@ -143,6 +145,17 @@ pub enum OperatorError {
     /// The disk of a persistent store failed.
     #[error("store failed: {0}")]
     Storage(String),
+}
+
+/// Why a store could not be read or written.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TableError {
+    /// Its files failed.
+    #[error("{0}")]
+    Disk(String),
+    /// A key of this size does not fit a store on disk.
+    #[error("a key of {0} bytes exceeds the {KEY_BYTES_MAX} of stores on disk; use a store in memory")]
+    KeyTooLong(usize),
 }
 
 /// Where the record that caused an error came from.

@@ -9,14 +9,17 @@
 mod config;
 mod dsl;
 mod error;
+mod error_handler;
 mod limits;
 mod operators;
 mod processor;
 mod record;
+mod restore_event;
 mod runtime;
 mod serde;
-mod state;
+mod streams_error;
 mod task;
+mod task_id;
 mod test_driver;
 mod topology;
 mod windows;
@@ -24,28 +27,35 @@ mod windows;
 pub use self::config::{Optimization, ProcessingGuarantee, ProcessorWrapper, StreamsConfig};
 pub use self::dsl::*;
 pub use self::error::{
-    BoxError, OperatorError, ProcessError, ProcessResult, RecordOrigin, SerdeError, TaskError, TopologyError,
+    BoxError, OperatorError, ProcessError, ProcessResult, RecordOrigin, SerdeError, TableError, TaskError,
+    TopologyError,
 };
+pub use self::error_handler::{DeadLetter, Decision, ErrorContext, ErrorHandler, LogAndContinue, LogAndFail};
 pub use self::processor::{
     FixedKeyContext, FixedKeyProcessor, Processor, ProcessorContext, ProcessorSupplier, RecordMetadata,
     WithStores, with_stores,
 };
 pub use self::record::{Header, Headers, Record};
+pub use self::restore_event::{RestoreEvent, RestoreStage};
 pub use self::runtime::{
-    Answer, Environment, FailureResponse, Instance, KeyMetadata, Metric, Position, QueryError, RestoreEvent,
-    RestoreStage, State, StoreQuery, StoreReader, Streams, StreamsError, TaskMetadata, TaskState,
+    Answer, Environment, Instance, KeyMetadata, Metric, Position, QueryError, State, StoreQuery, StoreReader,
+    Streams, TaskMetadata, TaskState,
 };
 pub use self::serde::*;
-pub use self::state::{
+pub use self::streams_error::{FailureResponse, StreamsError};
+pub use self::task::state::{
     KeyValueStore, RowIter, Scan, SessionStore, Stamped, StoreBuilder, StoreEngine, StoreEntry, StoredRows,
-    TableError, Version, VersionedStore, WindowStore,
+    Version, VersionedStore, WindowStore,
 };
 pub use self::task::{
-    DeadLetter, Decision, ErrorContext, ErrorHandler, LogAndContinue, LogAndFail, MulticastFn, PartitionFn,
-    PunctuationId, PunctuationType, SinkTopic, TaskId, TimestampExtractor, TimestampFn, TopicFn,
+    MulticastFn, PartitionFn, PunctuationId, PunctuationType, SinkTopic, TimestampExtractor, TimestampFn,
+    TopicFn,
 };
+pub use self::task_id::TaskId;
 pub use self::test_driver::{MockProcessorContext, ProducedRecord, TestRecord, TopologyTestDriver};
-pub use self::topology::{InternalTopic, OffsetReset, Topics, Topology, TopologyDescription};
+pub use self::topology::{
+    Consumed, InternalTopic, OffsetReset, Produced, Topics, Topology, TopologyDescription,
+};
 pub use self::windows::{
     EmitStrategy, JoinWindows, SessionWindows, SlidingWindows, TimeWindows, UnlimitedWindows, Window,
     Windowed, Windows,

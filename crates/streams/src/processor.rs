@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::error::{OperatorError, ProcessResult};
 use crate::record::{Headers, Record};
-use crate::state::{
+use crate::task::state::{
     Handle, KeyValueStore, SessionStore, StoreBuilder, StoreEntry, StoreKind, VersionedStore, WindowStore,
 };
 use crate::task::{Context, Flow, Node, PunctuationId, PunctuationType, TaskId};

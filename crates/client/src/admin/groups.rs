@@ -13,12 +13,12 @@ use klamm_protocol::{ErrorCode, Request};
 
 use super::{Admin, AdminError, Outcomes, Refusal};
 use crate::cluster::{CoordinatorType, Topics};
-use crate::consumer::group::{offsets, subscription};
 use crate::erased::erased;
+use crate::group::{offsets, subscription};
 use crate::topic_partition::by_topic;
 use crate::{GroupMetadata, TopicPartition};
 
-pub use crate::consumer::group::offsets::GroupOffset;
+pub use crate::group::offsets::GroupOffset;
 
 /// A group in a list.
 #[derive(Debug, Clone, PartialEq, Eq)]

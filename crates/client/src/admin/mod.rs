@@ -19,6 +19,7 @@ mod quotas;
 mod reassignments;
 mod share_groups;
 mod streams_groups;
+mod streams_topology;
 mod topics;
 mod transactions;
 mod users;
@@ -52,6 +53,7 @@ pub use self::quotas::{QuotaEntity, QuotaName};
 pub use self::reassignments::Reassignment;
 pub use self::share_groups::ShareGroupOffset;
 pub use self::streams_groups::{StreamsApplication, StreamsThread};
+pub use self::streams_topology::{StreamsTask, StreamsTasks, Subtopology};
 pub use self::topics::{CreatedTopic, NewPartitions, NewTopic};
 pub use self::transactions::{
     OpenTransaction, TransactionDescription, TransactionFilter, TransactionListing,

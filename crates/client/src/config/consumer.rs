@@ -2,7 +2,7 @@
 
 use super::client::{self, HasClient};
 use super::{ClientConfig, ConfigError, Setting, librdkafka, parse, security, set_in};
-use crate::consumer::group::assignor::Assignor;
+use crate::assignor::Assignor;
 
 /// `auto.offset.reset`: where to start without a committed offset, or when it no longer exists.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

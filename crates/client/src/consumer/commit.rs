@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use klamm_protocol::ErrorCode;
 
-use super::group::offsets::{self, Committer, GroupOffset, OffsetsError};
 use super::{Shared, State};
 use crate::cluster::Cluster;
+use crate::group::offsets::{self, Committer, GroupOffset, OffsetsError};
 use crate::{GroupProtocol, RequestError, TopicPartition};
 
 /// Why offsets are not committed.

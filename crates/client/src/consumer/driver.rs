@@ -14,7 +14,6 @@ use tokio::task::JoinSet;
 
 use super::fetch::{self, FetchAnswer, FetchFailure, PartitionAnswer, fetch_failure};
 use super::fetch_session::{FetchSession, PartitionFetch};
-use super::group::offsets::{GroupOffset, OffsetsError};
 use super::group_driver::{GroupDriver, GroupEvent};
 use super::positions::{EndCheck, Fetchable, Lookup};
 use super::{ConsumeError, Shared, ends, pattern};
@@ -22,6 +21,7 @@ use crate::admin::{ListedOffset, Outcomes};
 use crate::clock::now_ms;
 use crate::cluster::{Metadata, Topics};
 use crate::connection::Response;
+use crate::group::offsets::{GroupOffset, OffsetsError};
 use crate::in_flight::InFlight;
 use crate::{Admin, AdminError, RequestError, TopicPartition};
 

@@ -16,13 +16,13 @@ use super::driver::Event as DriverEvent;
 use super::group::assigned::{AssignedMembership, Beaten};
 use super::group::member::GroupMember;
 use super::group::membership::{Action, Identity, Join, Joined, Membership, MembershipConfig, Sync};
-use super::group::offsets::Committer;
-use super::group::subscription::PROTOCOL_TYPE;
 use super::positions::StartAt;
 use super::{CommitError, ConsumeError, Event, Revocation, Shared, State, commit, group_heartbeat};
 use crate::clock::now_ms;
 use crate::cluster::{CoordinatorType, Metadata, Topics};
 use crate::config::{ConsumerConfig, GroupProtocol};
+use crate::group::offsets::Committer;
+use crate::group::subscription::PROTOCOL_TYPE;
 use crate::{RequestError, TopicPartition};
 
 /// What came of something the membership asked for.

@@ -10,7 +10,7 @@ mod driver;
 mod ends;
 mod fetch;
 mod fetch_session;
-pub(crate) mod group;
+mod group;
 mod group_driver;
 mod group_heartbeat;
 mod pattern;
@@ -32,8 +32,6 @@ use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
 pub use self::commit::CommitError;
-pub use self::group::offsets::GroupMetadata;
-use self::group::offsets::{Committer, GroupOffset};
 use self::pattern::Pattern;
 pub use self::positions::StartAt;
 use self::positions::{Delivery, Limits, Positions};
@@ -43,6 +41,7 @@ use crate::admin::{ListedOffset, OffsetSpec, Outcomes};
 use crate::clock::now_ms;
 use crate::cluster::{Cluster, Topic};
 use crate::config::{ConfigError, ConsumerConfig};
+use crate::group::offsets::{Committer, GroupMetadata, GroupOffset};
 use crate::{Admin, AdminError, RequestError, TopicPartition};
 
 /// What a consumer has to tell.

@@ -27,9 +27,9 @@ pub(super) use self::ends::EndCheck;
 use crate::TopicPartition;
 use crate::admin::{ListedOffset, OffsetSpec};
 use crate::config::AutoOffsetReset;
-use crate::consumer::group::offsets::GroupOffset;
 use crate::consumer::records::Unread;
 use crate::consumer::{ConsumeError, CorruptBatch};
+use crate::group::offsets::GroupOffset;
 
 /// Where to start reading a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -9,7 +9,7 @@ use super::graph::{
     Connection, GlobalTable, Graph, Kind, ProcessorSpec, SourceSpec, Switch, TableSource, Traits,
 };
 use super::place::{Place, SharedGraph};
-use super::settings::{Consumed, Materialized, unnamed};
+use super::settings::{Materialized, unnamed};
 use super::stream::KStream;
 use super::table::{KTable, table_store};
 use crate::config::StreamsConfig;
@@ -17,8 +17,9 @@ use crate::error::TopologyError;
 use crate::operators::{SourceView, TableSourceNode};
 use crate::processor::{Processor, ProcessorNode};
 use crate::serde::HasSerde;
-use crate::state::StoreBuilder;
+use crate::task::state::StoreBuilder;
 use crate::task::{Supplier, TypedReader};
+use crate::topology::Consumed;
 use crate::topology::{Topics, Topology};
 
 /// Builds a topology of streams and tables.

@@ -12,7 +12,7 @@ use super::windowed::{plain_fold, session_supplier, time_store, window_supplier}
 use crate::error::ProcessResult;
 use crate::operators::{Fold, Merger, SessionView, StoredView, TableView, WindowView};
 use crate::serde::{HasSerde, SessionWindowed, SharedSerde, TimeWindowed};
-use crate::state::{StoreBuilder, StoreKind, WindowSettings};
+use crate::task::state::{StoreBuilder, StoreKind, WindowSettings};
 use crate::task::{Supplier, stateless};
 use crate::windows::{EmitStrategy, SessionWindows, Windowed, Windows};
 

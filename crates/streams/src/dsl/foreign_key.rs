@@ -13,7 +13,7 @@ use crate::operators::{
     Subscription, SubscriptionSerde, TableJoinFn, TableView,
 };
 use crate::serde::{HasSerde, SharedSerde};
-use crate::state::{StoreBuilder, StoreKind, ValueFormat};
+use crate::task::state::{StoreBuilder, StoreKind, ValueFormat};
 use crate::task::{Flow, PartitionFn, SinkNode, SinkTopic, Supplier, TypedReader, ValueWriter};
 
 /// Names of everything that a foreign-key join adds. The numbers of generated ones are taken in

@@ -14,8 +14,8 @@ use super::windowed::{SessionWindowedKStream, WindowedKStream};
 use crate::error::ProcessResult;
 use crate::operators::{Aggregate, Fold, StoredView, StreamFold, StreamReduce, TableView};
 use crate::serde::{HasSerde, SharedSerde};
-use crate::state::StoreBuilder;
 use crate::task::Supplier;
+use crate::task::state::StoreBuilder;
 use crate::windows::{SessionWindows, Windows};
 
 pub(crate) const AGGREGATE: &str = "KSTREAM-AGGREGATE-";

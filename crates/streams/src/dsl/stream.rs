@@ -6,9 +6,9 @@ use std::io::Write as _;
 use super::branched::BranchedStream;
 use super::grouped::KGroupedStream;
 use super::place::Place;
-use super::settings::Produced;
 use crate::serde::{HasSerde, SharedSerde};
 use crate::task::{Context, Flow, SinkTopic, stateless};
+use crate::topology::Produced;
 
 /// A stream of records. The `try_` form of an operator sees null keys and values, and can fail.
 pub struct KStream<K, V> {

@@ -17,7 +17,7 @@ use crate::operators::{
     StreamTableJoin, TableKey, TableLookup, TableView,
 };
 use crate::serde::{HasSerde, SharedSerde};
-use crate::state::{StoreBuilder, StoreKind, ValueFormat, WindowSettings};
+use crate::task::state::{StoreBuilder, StoreKind, ValueFormat, WindowSettings};
 use crate::task::{Supplier, stateless};
 use crate::windows::{JoinWindows, millis};
 

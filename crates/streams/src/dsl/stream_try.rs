@@ -7,7 +7,7 @@ use super::graph::{Connection, Kind, ProcessorSpec, Switch, Traits};
 use super::grouped::KGroupedStream;
 use super::place::Place;
 use super::repartition::{add_repartition, repartition_sink};
-use super::settings::{Materialized, Produced};
+use super::settings::Materialized;
 use super::stream::KStream;
 use super::table::{KTable, table_store};
 use crate::error::ProcessResult;
@@ -15,6 +15,7 @@ use crate::operators::{SourceView, TableView};
 use crate::processor::{FixedKeyNode, FixedKeyProcessor, Processor, ProcessorNode, ProcessorSupplier};
 use crate::serde::HasSerde;
 use crate::task::{Context, Flow, Node, PartitionFn, SinkTopic, Supplier, TypedReader, stateless};
+use crate::topology::Produced;
 
 /// How a stream is repartitioned.
 pub struct Repartitioned<K, V> {

@@ -8,8 +8,8 @@ use super::table::KTable;
 use crate::error::TopologyError;
 use crate::operators::{Suppress, SuppressSettings, SuppressView};
 use crate::serde::HasSerde;
-use crate::state::{StoreBuilder, StoreKind, ValueFormat};
 use crate::task::Supplier;
+use crate::task::state::{StoreBuilder, StoreKind, ValueFormat};
 use crate::windows::{Windowed, millis};
 
 /// How much `suppress` may hold back.

@@ -11,7 +11,7 @@ use crate::error::ProcessResult;
 use crate::operators::{MapFn, MapView, Regroup, TableValues, TableView, regroup};
 use crate::processor::ProcessorContext;
 use crate::serde::{HasSerde, SharedSerde};
-use crate::state::{StoreBuilder, StoreKind, ValueFormat};
+use crate::task::state::{StoreBuilder, StoreKind, ValueFormat};
 use crate::task::{Context, Flow, Supplier, stateless};
 
 /// Returns a key's partition, given the number of partitions.

@@ -13,8 +13,8 @@ use crate::operators::{
     StreamReduce, WindowAggregate, WindowView,
 };
 use crate::serde::{HasSerde, SessionWindowed, SharedSerde, TimeWindowed};
-use crate::state::{StoreBuilder, StoreKind, ValueFormat, WindowSettings};
 use crate::task::Supplier;
+use crate::task::state::{StoreBuilder, StoreKind, ValueFormat, WindowSettings};
 use crate::windows::{EmitStrategy, SessionWindows, Windowed, Windows};
 
 /// A stream grouped by key and windows.

@@ -4,8 +4,8 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 use super::view::TableOutput;
-use crate::dsl::Switch;
 use crate::error::ProcessResult;
+use crate::operators::Switch;
 use crate::task::{Context, Flow, Node};
 
 /// Folds values into an aggregate. `None` as the result deletes it.

@@ -2,8 +2,8 @@
 //! wall-clock time, and always before the store forgets some. Java's operators lack the latter, and
 //! lose final results when stream time passes the retention between two looks.
 
-use crate::state::StoreSlot;
 use crate::task::Context;
+use crate::task::state::StoreSlot;
 
 /// An operator's own stream time, and when it next looks for final results.
 #[derive(Clone, Copy, Debug)]

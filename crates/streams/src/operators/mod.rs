@@ -10,6 +10,7 @@ mod sliding;
 mod stream_join;
 mod stream_table_join;
 mod suppress;
+mod switch;
 mod table_join;
 mod table_source;
 mod table_values;
@@ -27,11 +28,12 @@ pub(crate) use self::regroup::{ChangeReader, ChangeWriter, Regroup, TableAggrega
 pub(crate) use self::self_join::SelfJoin;
 pub(crate) use self::sessions::{Merger, SessionAggregate, SessionView};
 pub(crate) use self::sliding::SlidingAggregate;
-pub(crate) use self::stream_join::{JoinClock, JoinSide, JoinWindow, StreamJoin, StreamJoiner};
+pub(crate) use self::stream_join::{JoinSide, JoinWindow, StreamJoin, StreamJoiner};
 pub(crate) use self::stream_table_join::{
     BufferedJoin, MappedKey, OwnKey, StreamTableFn, StreamTableJoin, TableKey, TableLookup,
 };
 pub(crate) use self::suppress::{BufferTime, Suppress, SuppressSettings, SuppressView};
+pub(crate) use self::switch::Switch;
 pub(crate) use self::table_join::{JoinKind, JoinMerge, JoinMergeView, JoinView, TableJoinFn, TableJoiner};
 pub(crate) use self::table_source::{SourceView, TableSourceNode};
 pub(crate) use self::table_values::{MapFn, MapView, TableValues};

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use super::aggregate::Fold;
 use super::view::TableOutput;
-use crate::dsl::Switch;
 use crate::error::{OperatorError, ProcessResult, SerdeError};
+use crate::operators::Switch;
 use crate::record::Record;
 use crate::serde::{Serde, SharedSerde};
 use crate::task::{Context, Flow, FlowWriter, Node};

@@ -6,8 +6,8 @@ use std::rc::Rc;
 use super::stream_join::StreamJoiner;
 use crate::error::ProcessResult;
 use crate::serde::{SharedSerde, to_bytes};
-use crate::state::window;
-use crate::state::{StoreSlot, serdes};
+use crate::task::state::window;
+use crate::task::state::{StoreSlot, serdes};
 use crate::task::{Context, Flow, Node};
 use crate::windows::JoinWindows;
 

@@ -7,12 +7,12 @@ use std::sync::Arc;
 use super::aggregate::Fold;
 use super::closing::Closing;
 use super::view::{Getter, TableView, Value};
-use crate::dsl::Switch;
 use crate::error::{ProcessResult, SerdeError};
+use crate::operators::Switch;
 use crate::record::Headers;
 use crate::serde::{SharedSerde, to_bytes};
-use crate::state::session::{self, Found};
-use crate::state::{FlushListener, StoreSlot, serdes};
+use crate::task::state::session::{self, Found};
+use crate::task::state::{FlushListener, StoreSlot, serdes};
 use crate::task::{Context, Flow, Node};
 use crate::windows::{EmitStrategy, SessionWindows, Window, Windowed};
 

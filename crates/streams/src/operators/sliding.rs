@@ -12,9 +12,9 @@ use super::aggregate::Fold;
 use super::closing::Closing;
 use super::view::Value;
 use super::window_output::WindowOutput;
-use crate::dsl::Switch;
 use crate::error::ProcessResult;
-use crate::state::window;
+use crate::operators::Switch;
+use crate::task::state::window;
 use crate::task::{Context, Flow, Node};
 use crate::windows::{EmitStrategy, SlidingWindows};
 

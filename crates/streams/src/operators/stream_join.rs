@@ -4,7 +4,6 @@
 //! side's. A record without a partner, in a left or outer join, waits in a store that both sides
 //! share until the window is closed, and then leaves with null.
 
-use std::cell::Cell;
 use std::marker::PhantomData;
 use std::ops::Bound;
 use std::rc::Rc;
@@ -12,25 +11,10 @@ use std::sync::Arc;
 
 use crate::error::{OperatorError, ProcessResult};
 use crate::serde::{SharedSerde, read_list, to_bytes};
-use crate::state::window::{self, Found};
-use crate::state::{Contents, Row, StoreSlot, append, serdes};
-use crate::task::{Context, Flow, Node};
+use crate::task::state::window::{self, Found};
+use crate::task::state::{Contents, Row, StoreSlot, append, serdes};
+use crate::task::{Context, Flow, JoinClock, Node};
 use crate::windows::JoinWindows;
-
-/// What both sides know of time.
-#[derive(Debug)]
-pub(crate) struct JoinClock {
-    stream_time: Cell<i64>,
-    /// Time of the oldest record that may wait for a partner.
-    min_time: Cell<i64>,
-    next_look: Cell<i64>,
-}
-
-impl Default for JoinClock {
-    fn default() -> Self {
-        Self { stream_time: Cell::new(-1), min_time: Cell::new(i64::MAX), next_look: Cell::new(0) }
-    }
-}
 
 /// Keeps a side's records, after the join has seen them.
 pub(crate) struct JoinWindow<K, V> {

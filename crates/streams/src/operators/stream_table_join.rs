@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::view::Getter;
 use crate::error::{OperatorError, ProcessResult};
 use crate::serde::{SharedSerde, to_bytes};
-use crate::state::{Buffered, Contents, Parts, StoreSlot, serdes};
+use crate::task::state::{Buffered, Contents, Parts, StoreSlot, serdes};
 use crate::task::{Context, Flow, Node};
 
 /// Finds the table's key for a record.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::view::{Getter, TableView, Value};
 use crate::error::{OperatorError, ProcessResult};
 use crate::serde::{SharedSerde, to_bytes};
-use crate::state::{Buffered, ChangeBuffer, Contents, Parts, StoreSlot, serdes};
+use crate::task::state::{Buffered, ChangeBuffer, Contents, Parts, StoreSlot, serdes};
 use crate::task::{Context, Flow, Node};
 
 /// The time from which a key's wait counts: its record's, or its window's end.

@@ -4,8 +4,8 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 use super::view::{Getter, StoreGetter, TableOutput, TableView, Value};
-use crate::dsl::Switch;
 use crate::error::ProcessResult;
+use crate::operators::Switch;
 use crate::task::{Context, Flow, Node};
 
 /// Which changes of one side give a result.

@@ -1,8 +1,8 @@
 //! A table's beginning: records of a topic or stream as changes.
 
 use super::view::{Getter, StoreGetter, TableOutput, TableView};
-use crate::dsl::Switch;
 use crate::error::ProcessResult;
+use crate::operators::Switch;
 use crate::task::{Context, Flow, Node};
 
 /// A table that keeps a store only if somebody needs it.

@@ -6,8 +6,8 @@
 use std::sync::Arc;
 
 use super::view::{Getter, StoreGetter, TableOutput, TableView, Value};
-use crate::dsl::Switch;
 use crate::error::ProcessResult;
+use crate::operators::Switch;
 use crate::task::{Context, Flow, Node};
 
 /// Makes a table's value from the value above it.

@@ -2,9 +2,9 @@
 
 use std::rc::Rc;
 
-use crate::dsl::Switch;
 use crate::error::ProcessResult;
-use crate::state::{FlushListener, NOT_PUT, TableStore, VALID_TO_UNDEFINED};
+use crate::operators::Switch;
+use crate::task::state::{FlushListener, NOT_PUT, TableStore, VALID_TO_UNDEFINED};
 use crate::task::{Context, Flow};
 
 /// A value and its timestamp.

@@ -3,12 +3,12 @@
 use std::rc::Rc;
 
 use super::view::{Getter, TableView, Value};
-use crate::dsl::Switch;
 use crate::error::{ProcessResult, SerdeError};
+use crate::operators::Switch;
 use crate::record::Headers;
 use crate::serde::{SharedSerde, to_bytes};
-use crate::state::window::{self, Found};
-use crate::state::{FlushListener, StoreSlot, decode_row, serdes};
+use crate::task::state::window::{self, Found};
+use crate::task::state::{FlushListener, StoreSlot, decode_row, serdes};
 use crate::task::{Context, Flow};
 use crate::windows::{EmitStrategy, Window, Windowed};
 

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use super::aggregate::Fold;
 use super::closing::Closing;
 use super::window_output::WindowOutput;
-use crate::dsl::Switch;
 use crate::error::ProcessResult;
-use crate::state::window;
+use crate::operators::Switch;
+use crate::task::state::window;
 use crate::task::{Context, Flow, Node};
 use crate::windows::{EmitStrategy, TimeWindows, UnlimitedWindows, Window};
 

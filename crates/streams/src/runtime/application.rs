@@ -19,7 +19,7 @@ use crate::config::StreamsConfig;
 use crate::error::TopologyError;
 use crate::limits::CLOSE_PATIENCE;
 use crate::serde::Uuid;
-use crate::state::StoreBuilder;
+use crate::task::state::StoreBuilder;
 use crate::topology::Topology;
 
 /// The state of an instance, with the numbers of Kafka's `client-state` metric.

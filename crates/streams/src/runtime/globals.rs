@@ -8,7 +8,7 @@ use klamm_client::{AdminError, ConsumeError, Consumer, ErrorCode, Event, StartAt
 use super::StreamsError;
 use super::active::raw_record;
 use super::application::Application;
-use crate::state::StoreSlot;
+use crate::task::state::StoreSlot;
 use crate::task::{Task, TaskGraph, TaskId};
 
 #[derive(Default)]

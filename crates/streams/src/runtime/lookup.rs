@@ -15,8 +15,8 @@ use klamm_client::{
 
 use super::StreamsError;
 use super::plan::{PartitionCounts, Plan};
-use crate::state::StoreSlot;
 use crate::task::TaskId;
+use crate::task::state::StoreSlot;
 
 /// Why a thread has a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -9,8 +9,8 @@ use super::active::Active;
 use super::application::Application;
 use super::lookup::Role;
 use super::thread::StreamThread;
-use crate::state::{Contents, StoreSlot};
 use crate::task::TaskId;
+use crate::task::state::{Contents, StoreSlot};
 
 pub(super) const THREAD: &str = "stream-thread-metrics";
 pub(super) const TASK: &str = "stream-task-metrics";

@@ -8,7 +8,6 @@ mod application;
 mod background;
 mod clients;
 mod environment;
-mod error;
 mod globals;
 mod lookup;
 mod metrics;
@@ -34,14 +33,14 @@ pub use self::application::State;
 use self::application::{Application, Board};
 pub use self::environment::Environment;
 use self::environment::System;
-pub use self::error::{FailureResponse, StreamsError};
 pub use self::metrics::{Metric, TaskMetadata, TaskState};
 pub use self::queries::{Answer, Instance, KeyMetadata, Position, QueryError, StoreQuery, StoreReader};
-pub use self::restore::{RestoreEvent, RestoreStage};
 use self::state_dir::StateDir;
 use crate::config::StreamsConfig;
 use crate::limits::CLOSE_PATIENCE;
+use crate::restore_event::RestoreStage;
 use crate::serde::Uuid;
+use crate::streams_error::{FailureResponse, StreamsError};
 use crate::topology::Topology;
 
 /// A running instance of an application. It works on threads of its own, and closes in the background

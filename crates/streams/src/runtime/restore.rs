@@ -11,40 +11,9 @@ use super::active::headers;
 use super::lookup::{Lookup, Role};
 use super::state_dir::TaskStores;
 use crate::config::StreamsConfig;
-use crate::state::StoreSlot;
+use crate::restore_event::{RestoreEvent, RestoreStage};
 use crate::task::TaskId;
-
-/// The progress of one store's restore.
-#[derive(Clone, Copy, Debug)]
-pub struct RestoreEvent<'e> {
-    /// The step that was reached.
-    pub stage: RestoreStage,
-    /// The store's task.
-    pub task: TaskId,
-    /// The store's name.
-    pub store: &'e str,
-    /// Whether the task is a standby, whose restore never ends.
-    pub is_standby: bool,
-    /// The next changelog offset to restore.
-    pub offset: i64,
-    /// The offset at which the store has caught up.
-    pub end_offset: i64,
-    /// Records restored since [`RestoreStage::Started`].
-    pub restored: u64,
-}
-
-/// The steps of a restore.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RestoreStage {
-    /// The restore begins, at the store's checkpoint if it has one.
-    Started,
-    /// A batch of records is restored.
-    Batch,
-    /// All stores of the task have caught up.
-    Ended,
-    /// The task has moved or changed its role.
-    Suspended,
-}
+use crate::task::state::StoreSlot;
 
 /// A task that has stores, but does not run. Its stores hold only committed changes.
 pub(super) struct Follower {

@@ -13,7 +13,7 @@ use super::StreamsError;
 use super::active::Active;
 use crate::error::TaskError;
 use crate::limits::FAREWELL_PATIENCE;
-use crate::state::StoreSlot;
+use crate::task::state::StoreSlot;
 use crate::task::{Cause, Output, Partitioning, Task, TaskId};
 
 pub(super) struct Sender {

@@ -15,10 +15,11 @@ use tokio::time::Instant;
 use super::StreamsError;
 use super::lookup::Lookup;
 use crate::config::StreamsConfig;
+use crate::error::TableError;
 use crate::error::TopologyError;
 use crate::serde::Uuid;
-use crate::state::{Checkpoint, Compaction, Folder, StoreSlot, TableError};
 use crate::task::TaskId;
+use crate::task::state::{Checkpoint, Compaction, Folder, StoreSlot};
 
 /// Holds the process id, and the lock on the folder.
 const PROCESS_FILE: &str = "process-id";

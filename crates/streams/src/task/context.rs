@@ -8,7 +8,7 @@ use super::graph::TaskGraph;
 use super::punctuation::{PunctuationId, PunctuationType};
 use crate::error::{OperatorError, ProcessResult};
 use crate::record::Headers;
-use crate::state::StoreSlot;
+use crate::task::state::StoreSlot;
 
 /// One operator's view of its task, for one record. It is two references and two numbers, so it is
 /// passed around freely.

@@ -5,45 +5,21 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::fmt;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use super::context::Context;
 use super::failure::{self, Failed};
 use super::flow::Flow;
+use super::join_clock::JoinClock;
 use super::node::Node;
 use super::output::{Output, Outputs, Partitioning};
 use super::punctuation::Punctuations;
 use crate::config::StreamsConfig;
 use crate::error::{BoxError, OperatorError, ProcessError, ProcessResult, RecordOrigin, TaskError};
-use crate::operators::JoinClock;
 use crate::record::Headers;
-use crate::state::{Blob, StoreSlot};
-
-/// A task: one sub-topology for one partition. Written as Kafka does: `0_1`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct TaskId {
-    /// The sub-topology.
-    pub subtopology: i32,
-    /// The partition.
-    pub partition: i32,
-}
-
-impl TaskId {
-    /// The task that fills global stores; it belongs to no sub-topology.
-    pub(crate) const GLOBAL: Self = Self { subtopology: -1, partition: 0 };
-
-    pub(crate) fn is_global(self) -> bool {
-        self == Self::GLOBAL
-    }
-}
-
-impl fmt::Display for TaskId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}_{}", self.subtopology, self.partition)
-    }
-}
+use crate::task::state::{Blob, StoreSlot};
+use crate::task_id::TaskId;
 
 /// An operator and its place in the graph.
 pub(crate) struct NodeSlot {

@@ -12,23 +12,24 @@ mod failure;
 mod flow;
 mod graph;
 mod heads;
+mod join_clock;
 mod node;
 mod output;
 mod progress;
 mod punctuation;
 mod sink;
 mod source;
+pub(crate) mod state;
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
 pub(crate) use self::context::Context;
-pub use self::failure::{DeadLetter, Decision, ErrorContext, ErrorHandler, LogAndContinue, LogAndFail};
 pub(crate) use self::flow::Flow;
-pub use self::graph::TaskId;
 pub(crate) use self::graph::{NodeSlot, Source, TaskGraph};
 use self::heads::Heads;
+pub(crate) use self::join_clock::JoinClock;
 pub(crate) use self::node::{Intercepted, Node, Stateless, Supplier, stateless};
 pub(crate) use self::output::Cause;
 pub(crate) use self::output::{Output, Outputs, Partitioning};
@@ -41,7 +42,8 @@ pub use self::source::{TimestampExtractor, TimestampFn};
 use crate::error::{BoxError, ProcessError, Raised, TaskError};
 use crate::limits::OUTPUTS_PER_RUN;
 use crate::record::Headers;
-use crate::state::StoreSlot;
+use crate::task::state::StoreSlot;
+pub(crate) use crate::task_id::TaskId;
 
 /// A topic's partition that a source of the task reads.
 pub(crate) struct Input {

@@ -12,7 +12,7 @@ use super::graph::{Source, TaskGraph};
 use crate::error::{BoxError, OperatorError, ProcessResult, SerdeError};
 use crate::record::{Headers, Record};
 use crate::serde::SharedSerde;
-use crate::state::Blob;
+use crate::task::state::Blob;
 
 /// A record as it was read from a topic.
 #[derive(Clone, Debug)]

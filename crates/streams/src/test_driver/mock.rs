@@ -9,7 +9,7 @@ use super::TestRecord;
 use crate::config::StreamsConfig;
 use crate::processor::{FixedKeyContext, ProcessorContext};
 use crate::record::{Headers, Record};
-use crate::state::{StoreBuilder, StoreSlot};
+use crate::task::state::{StoreBuilder, StoreSlot};
 use crate::task::{
     Context, Flow, Node, NodeSlot, PunctuationId, PunctuationType, Source, Stateless, TaskGraph, TaskId,
 };

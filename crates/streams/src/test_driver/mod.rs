@@ -14,7 +14,7 @@ use crate::error::{BoxError, OperatorError, TaskError};
 use crate::processor::ProcessorContext;
 use crate::record::Headers;
 use crate::serde::HasSerde;
-use crate::state::{KeyValueStore, SessionStore, StoreEntry, StoreSlot, VersionedStore, WindowStore};
+use crate::task::state::{KeyValueStore, SessionStore, StoreEntry, StoreSlot, VersionedStore, WindowStore};
 use crate::task::{Context, RawRecord, Task, TaskGraph, TaskId};
 use crate::topology::Topology;
 

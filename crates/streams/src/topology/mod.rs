@@ -9,6 +9,7 @@ mod groups;
 mod hash_order;
 mod processors;
 mod tasks;
+mod topic_settings;
 
 use std::any::TypeId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,9 +19,10 @@ pub use self::describe::TopologyDescription;
 use self::groups::Groups;
 pub(crate) use self::hash_order::hash_order;
 pub(crate) use self::processors::{matching, whole_name};
+pub use self::topic_settings::{Consumed, Produced};
 use crate::config::StreamsConfig;
 use crate::error::TopologyError;
-use crate::state::{StoreBuilder, StoreKind};
+use crate::task::state::{StoreBuilder, StoreKind};
 use crate::task::{Reader, Supplier};
 
 /// What a source reads.

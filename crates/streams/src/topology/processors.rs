@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use klamm_config::pattern::Pattern;
 
+use super::{Consumed, Produced};
 use super::{GlobalStore, NodeKind, StoreEntry, Topics, Topology, TopologyNode, Types};
-use crate::dsl::{Consumed, Produced};
 use crate::error::TopologyError;
 use crate::processor::{Processor, ProcessorNode};
 use crate::serde::HasSerde;
-use crate::state::StoreBuilder;
+use crate::task::state::StoreBuilder;
 use crate::task::{SinkNode, SinkTopic, Supplier, TypedReader, ValueWriter};
 
 fn types_of<K: 'static, V: 'static>() -> Types {

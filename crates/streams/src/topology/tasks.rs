@@ -9,7 +9,7 @@ use super::processors::whole_name;
 use super::{NodeKind, StoreEntry, Topics, Topology, hash_order};
 use crate::config::StreamsConfig;
 use crate::error::TaskError;
-use crate::state::StoreSlot;
+use crate::task::state::StoreSlot;
 use crate::task::{
     Context, Flow, Intercepted, Node, NodeSlot, Reader, SourceTopics, Stateless, Task, TaskGraph,
 };

@@ -18,9 +18,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use klamm_protocol::ErrorCode;
 
 use super::assigned::Beat;
-use super::assignor::{Assignor, Member};
-use super::subscription;
 use crate::TopicPartition;
+use crate::assignor::{Assignor, Member};
+use crate::group::subscription;
 
 /// What does not change in a membership.
 #[derive(Debug, Clone)]

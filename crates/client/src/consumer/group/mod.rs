@@ -1,8 +1,5 @@
-//! Consumer groups by both protocols: membership, assignors, committed offsets.
+//! Membership in consumer groups by both protocols.
 
 pub(crate) mod assigned;
-pub(crate) mod assignor;
 pub(crate) mod member;
 pub(crate) mod membership;
-pub(crate) mod offsets;
-pub(crate) mod subscription;

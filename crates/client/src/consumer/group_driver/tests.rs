@@ -3,7 +3,7 @@
 use super::*;
 use crate::BrokerName;
 use crate::consumer::Consumer;
-use crate::consumer::group::subscription;
+use crate::group::subscription;
 
 /// A consumer whose own driver does not get to run, and the group side of one.
 struct Member {

@@ -16,12 +16,12 @@ use tokio::task::JoinHandle;
 
 use self::membership::Membership;
 pub use self::membership::{StreamsNews, StreamsStatus};
-pub use self::profile::{StreamsEndpoint, StreamsProfile, StreamsTask, StreamsTasks, Subtopology};
-use super::group::offsets::{Committer, OffsetsError};
+pub use self::profile::{StreamsEndpoint, StreamsProfile};
 use super::{Consumer, GroupMetadata, StartAt, commit};
 use crate::clock::now_ms;
 use crate::cluster::Cluster;
-use crate::{AdminError, GroupOffset, Refusal, TopicPartition};
+use crate::group::offsets::{Committer, OffsetsError};
+use crate::{AdminError, GroupOffset, Refusal, StreamsTask, StreamsTasks, TopicPartition};
 
 /// A member of a streams group. Dropping it ends its heartbeats without leaving the group.
 pub struct StreamsMember {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::Switch;
-use crate::state::StoreBuilder;
+use crate::task::state::StoreBuilder;
 use crate::task::{Reader, Supplier};
 use crate::topology::{OffsetReset, Topics};
 

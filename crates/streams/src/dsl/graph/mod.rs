@@ -9,35 +9,15 @@ mod kinds;
 mod optimize;
 mod write;
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-
 pub(crate) use self::kinds::{
     Connection, GlobalTable, Kind, ProcessorSpec, Repartition, SourceSpec, StreamJoin, TableJoin, TableSource,
 };
 pub(crate) use self::optimize::repartition_topic;
 use crate::error::TopologyError;
+pub(crate) use crate::operators::Switch;
 
 /// An operator in the graph.
 pub(crate) type GraphId = usize;
-
-/// A choice that later calls can still change; tasks read it when they are made.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Switch(Arc<AtomicBool>);
-
-impl Switch {
-    pub(crate) fn on() -> Self {
-        Self(Arc::new(AtomicBool::new(true)))
-    }
-
-    pub(crate) fn set(&self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
-
-    pub(crate) fn is_on(&self) -> bool {
-        self.0.load(Ordering::Relaxed)
-    }
-}
 
 pub(crate) struct GraphNode {
     pub name: String,

@@ -7,8 +7,8 @@ use super::super::table_join::TableJoinFn;
 use super::super::view::{Getter, TableView};
 use super::murmur3::hash128;
 use super::wrappers::{Hash, Instruction, Response, Subscription};
-use crate::dsl::Switch;
 use crate::error::{OperatorError, ProcessResult, SerdeError};
+use crate::operators::Switch;
 use crate::serde::{SharedSerde, to_bytes};
 use crate::task::{Context, Flow, Node};
 

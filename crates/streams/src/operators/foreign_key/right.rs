@@ -6,10 +6,10 @@ use std::marker::PhantomData;
 
 use super::super::view::Getter;
 use super::wrappers::{Instruction, Response, Subscription};
-use crate::dsl::Switch;
 use crate::error::{ProcessResult, SerdeError};
+use crate::operators::Switch;
 use crate::serde::{SharedSerde, to_bytes};
-use crate::state::{Handle, KeyValueStore, StoreKind, TableStore};
+use crate::task::state::{Handle, KeyValueStore, StoreKind, TableStore};
 use crate::task::{Context, Flow, Node};
 
 fn prefix<F>(serde: &SharedSerde<F>, foreign_key: &F) -> Result<Vec<u8>, SerdeError> {

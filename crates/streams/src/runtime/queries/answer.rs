@@ -10,7 +10,7 @@ use crate::processor::ProcessorContext;
 use crate::record::Headers;
 use crate::runtime::lookup::Role;
 use crate::runtime::thread::StreamThread;
-use crate::state::StoreSlot;
+use crate::task::state::StoreSlot;
 use crate::task::{Context, TaskGraph, TaskId};
 
 /// The offset of the last record of each input partition that a store reflects.

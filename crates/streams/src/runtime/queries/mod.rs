@@ -16,7 +16,7 @@ use super::application::Application;
 use super::thread::Question;
 use crate::error::{OperatorError, ProcessResult};
 use crate::serde::{SharedSerde, to_bytes};
-use crate::state::{Stamped, StoreBuilder, Version};
+use crate::task::state::{Stamped, StoreBuilder, Version};
 use crate::windows::Windowed;
 
 /// An instance with an `application.server`, and its partitions of one store.

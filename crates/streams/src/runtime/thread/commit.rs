@@ -9,6 +9,7 @@ use klamm_client::{Consumer, GroupOffset, StreamsMember, TopicPartition};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::StreamThread;
+use crate::error::TableError;
 use crate::limits::{
     FAREWELL_PATIENCE, HOUSEKEEPING_INTERVAL, QUERY_COMMIT_INTERVAL, RETRY_PAUSE, RETRY_PAUSE_MAX,
     UNSAVED_OFFSETS_MAX,
@@ -19,7 +20,7 @@ use crate::runtime::lookup::{Role, unknown};
 use crate::runtime::patterns::check_ids;
 use crate::runtime::sender::Sender;
 use crate::runtime::{RestoreStage, State, StreamsError};
-use crate::state::{Compaction, StoreSlot, TableError};
+use crate::task::state::{Compaction, StoreSlot};
 
 pub(super) fn new_sender(
     application: &Application,

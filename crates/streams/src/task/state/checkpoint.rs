@@ -10,7 +10,8 @@ use std::collections::BTreeMap;
 
 use super::files::{Compaction, Folder};
 use super::slot::{Contents, StoreSlot};
-use super::table::{Table, TableError};
+use super::table::Table;
+use crate::error::TableError;
 
 const FILE: &str = "checkpoint";
 const FORMAT: &str = "1";

@@ -10,18 +10,8 @@ use std::ops::Bound;
 use super::blob::{Blob, BlobMap};
 use super::files::{Compaction, Folder, SavedRow};
 use super::saved::Saved;
+use crate::error::TableError;
 use crate::limits::KEY_BYTES_MAX;
-
-/// Why a store could not be read or written.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum TableError {
-    /// Its files failed.
-    #[error("{0}")]
-    Disk(String),
-    /// A key of this size does not fit a store on disk.
-    #[error("a key of {0} bytes exceeds the {KEY_BYTES_MAX} of stores on disk; use a store in memory")]
-    KeyTooLong(usize),
-}
 
 /// A key and a value, in bytes.
 pub(crate) type Row = (Vec<u8>, Vec<u8>);

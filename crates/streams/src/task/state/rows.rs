@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use super::files::Folder;
-use super::table::{Table, TableError};
+use super::table::Table;
+use crate::error::TableError;
 
 /// No segment is shorter.
 const SEGMENT_MS_MIN: i64 = 60_000;

@@ -9,8 +9,8 @@ use klamm_protocol::messages::consumer_protocol_subscription::{
 };
 use klamm_protocol::{Decode, DecodeError, Encode, EncodeError, Message, Reader, Writer};
 
-use super::assignor::{Assignor, Member};
 use crate::TopicPartition;
+use crate::assignor::{Assignor, Member};
 use crate::topic_partition::by_topic;
 
 /// The protocol type of consumers in JoinGroup.

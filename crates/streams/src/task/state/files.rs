@@ -16,7 +16,7 @@ use lsm_tree::{
 
 use super::blob::Blob;
 use super::engine::StoreEngine;
-use super::table::TableError;
+use crate::error::TableError;
 use crate::limits::{FILE_BYTES, OPEN_FILES_MAX, RUNS_WHILE_RESTORING_MAX};
 
 /// The tree takes no empty key, so every key gets this byte in front.

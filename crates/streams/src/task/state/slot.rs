@@ -11,10 +11,10 @@ use super::builder::{StoreBuilder, StoreKind};
 use super::checkpoint::Home;
 use super::held_back::HeldBack;
 use super::rows::{Put, Reads, Segments};
-use super::table::{Table, TableError};
+use super::table::Table;
 use super::values::ValueFormat;
 use crate::config::StreamsConfig;
-use crate::error::{OperatorError, ProcessResult};
+use crate::error::{OperatorError, ProcessResult, TableError};
 use crate::record::Headers;
 use crate::task::{Context, TaskGraph};
 

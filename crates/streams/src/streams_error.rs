@@ -8,8 +8,7 @@ use klamm_client::{
     TransactionError,
 };
 
-use crate::error::{OperatorError, TaskError, TopologyError};
-use crate::state::TableError;
+use crate::error::{OperatorError, TableError, TaskError, TopologyError};
 
 /// Why an application ended, or could not start.
 #[derive(Debug, thiserror::Error)]
@@ -124,7 +123,7 @@ fn join_hint(error: &AdminError) -> &'static str {
 
 impl StreamsError {
     /// Returns whether it helps to discard uncommitted work and continue from the last commit.
-    pub(super) fn is_recoverable(&self) -> bool {
+    pub(crate) fn is_recoverable(&self) -> bool {
         match self {
             Self::Admin(AdminError::Request(error))
             | Self::Consume(ConsumeError::Request(error))

@@ -1,4 +1,4 @@
-//! State stores.
+//! The state stores of a task.
 //!
 //! A store is rows of bytes in a table, in memory or on disk, and a changelog topic, which is
 //! the truth: whatever is lost here is read back from there. Typed access is a thin layer on top.
@@ -38,7 +38,6 @@ pub(crate) use self::handles::{Handle, append};
 pub use self::handles::{KeyValueStore, Scan, SessionStore, Stamped, VersionedStore, WindowStore};
 pub(crate) use self::slot::{Contents, FlushListener, StoreSlot};
 pub(crate) use self::table::Row;
-pub use self::table::TableError;
 pub(crate) use self::typed::{NOT_PUT, TableStore, VALID_TO_UNDEFINED, decode_row, serdes};
 pub(crate) use self::values::ValueFormat;
 pub use self::versions::Version;

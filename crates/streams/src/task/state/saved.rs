@@ -7,7 +7,7 @@ use lsm_tree::Slice;
 use super::blob::Blob;
 use super::engine::StoredRows;
 use super::files::{Compaction, Files, Folder, SavedRow};
-use super::table::TableError;
+use crate::error::TableError;
 
 pub(super) enum Saved {
     Tree(Files),
