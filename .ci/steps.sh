@@ -9,7 +9,7 @@ if [[ -z ${CARGO_TARGET_DIR:-} && -d $cache/klamm-target ]]; then
   CARGO_TARGET_DIR=$cache/klamm-target
 fi
 CARGO_TARGET_DIR=$(realpath -m "${CARGO_TARGET_DIR:-target}")
-export CARGO_TARGET_DIR PYTHONDONTWRITEBYTECODE=1
+export CARGO_TARGET_DIR PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=$PWD/proof/systems
 tools=$CARGO_TARGET_DIR/tools
 PATH=$PATH:/usr/sbin:$tools/minio/bin
 # A server compiles each commit once, so it gains nothing from incremental builds.

@@ -12,7 +12,7 @@ SECTIONS = ["Start", "Run in production"]
 
 ACCESS = "crates/klamm/tests/broker/access.rs::"
 CLUSTER = "crates/klamm/tests/broker/manual.rs::"
-OPERATING = "crates/operations/systems/"
+OPERATING = "proof/systems/operating/"
 CHART, PACKAGES, PAGES = (f"deploy/tests/test_{name}.py::" for name in ["chart", "packages", "pages"])
 RIGHTS = ACCESS + "the_examples_for_acls_and_quotas_take_effect"
 TIERS = PAGES + "test_a_tiered_topic_is_verified"

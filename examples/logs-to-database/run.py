@@ -7,10 +7,10 @@ import sys
 from contextlib import closing, suppress
 from pathlib import Path
 
-sys.path.append(str(Path(__file__).resolve().parents[2] / "crates/connectors/systems"))
+sys.path.append(str(Path(__file__).resolve().parents[2] / "proof/systems"))
 
-from cluster import Broker, Standalone
-from servers import becomes, until
+from harness.cluster import Broker, Standalone
+from harness.servers import becomes, until
 
 broker = Broker()
 broker.tool("topic", "create", "requests")

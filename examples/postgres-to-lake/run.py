@@ -5,10 +5,10 @@ import os
 import sys
 from pathlib import Path
 
-sys.path.append(str(Path(__file__).resolve().parents[2] / "crates/connectors/systems"))
+sys.path.append(str(Path(__file__).resolve().parents[2] / "proof/systems"))
 
-from cluster import KLAMM, Standalone
-from servers import PASSWORD, Postgres, becomes, run, until
+from harness.cluster import KLAMM, Standalone
+from harness.servers import PASSWORD, Postgres, becomes, run, until
 from tables.lake import Dev, by_duckdb, table
 
 print("starting klamm dev and PostgreSQL")

@@ -1,4 +1,4 @@
-//! Values, connection strings and replies, without a server. `systems/test_mongodb.py` has the real one.
+//! Values, connection strings and replies, without a server. `proof/systems/capture` has the real one.
 
 use bson::{Bson, RawDocument, RawDocumentBuf, doc, rawdoc};
 use klamm_connect_api::Record;

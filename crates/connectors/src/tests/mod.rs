@@ -1,4 +1,4 @@
-//! Tasks driven as a worker drives them, against files, SQLite and local servers. `systems/` tests the real
+//! Tasks driven as a worker drives them, against files, SQLite and local servers. `proof/systems` tests the real
 //! systems.
 
 mod exec;

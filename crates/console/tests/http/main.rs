@@ -1,4 +1,4 @@
-//! The console over HTTP, beside a broker in this process. `browser/run.py` tests it in Chromium.
+//! The console over HTTP, beside a broker in this process. `proof/systems/console` tests it in Chromium.
 
 mod access;
 mod changes;

@@ -10,9 +10,9 @@ import sys
 from types import SimpleNamespace
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, TopicPartition
-from debezium import KafkaWorker, capture, failures, jars
+from harness.debezium import KafkaWorker, capture, failures, jars
 from expectations import expect, fail, reconnecting, skip
-from servers import Postgres, program
+from harness.servers import Postgres, program
 
 ROWS = 100
 SECONDS_MAX = 120

@@ -109,7 +109,7 @@ impl Job {
 
 macro_rules! from_systems {
     ($($name:literal),*) => {
-        &[$(($name, include_str!(concat!("../../../../../crates/connectors/systems/", $name)))),*]
+        &[$(($name, include_str!(concat!("../../../../systems/harness/", $name)))),*]
     };
 }
 
@@ -125,8 +125,8 @@ const SYSTEMS: &[(&str, &str)] = from_systems!(
 
 fn debezium(stage: &Stage<'_>) -> Verdict {
     only_in_full(stage)?;
-    fs::create_dir(stage.scratch().join("maven"))?;
-    SYSTEMS.iter().try_for_each(|(name, text)| stage.file(name, text).map(drop))?;
+    fs::create_dir_all(stage.scratch().join("harness/maven"))?;
+    SYSTEMS.iter().try_for_each(|(name, text)| stage.file(&format!("harness/{name}"), text).map(drop))?;
     let prefix = stage.own("db");
     stage.admin("TopicCommand", &format!("--create --topic {prefix}.public.stock --partitions 1"))?;
     let mut script =

@@ -1,0 +1,1 @@
+"""The connectors and converters against real databases and stores."""

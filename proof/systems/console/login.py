@@ -1,0 +1,93 @@
+"""Logs in to a broker's console at npm's oidc-provider, in Chromium. usage: login.py KLAMM"""
+
+import importlib
+import shutil
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+from typing import Any
+
+HERE = Path(__file__).resolve().parent
+
+
+def set_up(stage: Any, addresses: list[str]) -> str:
+    plain, tokens, controller, console, provider = addresses
+    home = f"http://{console}/kafka"
+    shutil.copytree(HERE / "provider", stage.folder, dirs_exist_ok=True)
+    subprocess.run(["npm", "install", "--silent", "--ignore-scripts"], cwd=stage.folder, check=True)
+    stage.start("provider", f"main.js {provider.split(':')[1]} {home}", Path("node"))
+    stage.wait_for("provider", "listening")
+    settings = f"""
+        process.roles=broker,controller node.id=1 controller.quorum.voters=1@{controller}
+        listeners=OPEN://{plain},SSO://{tokens},CONTROLLER://{controller}
+        listener.security.protocol.map=OPEN:PLAINTEXT,SSO:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT
+        controller.listener.names=CONTROLLER inter.broker.listener.name=OPEN super.users=User:ANONYMOUS
+        authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
+        sasl.enabled.mechanisms=OAUTHBEARER sasl.oauthbearer.jwks.endpoint.url=http://{provider}/jwks
+        sasl.oauthbearer.expected.audience=kafka sasl.oauthbearer.expected.issuer=http://{provider}
+        sasl.oauthbearer.clock.skew.seconds=0 klamm.console.listener={console} klamm.console.public.url={home}
+        klamm.console.oidc.issuer.url=http://{provider} klamm.console.oidc.client.id=console""".split()
+    settings += ["klamm.console.oidc.client.secret=a secret: 100%", "klamm.console.oidc.scope=openid kafka"]
+    (stage.folder / "node.properties").write_text("\n".join(settings))
+    stage.start("broker", "start -c node.properties -d data")
+    stage.wait_for("broker", "the console is at")
+    stage.environment["KLAMM_BOOTSTRAP"] = plain
+    for topic in ["orders", "salaries"]:
+        stage.run(f"topic create {topic}")
+    stage.run("acl add --producer --topic orders --allow ada")
+    return home
+
+
+def walk(stage: Any, browser: Any, expect: Any, home: str) -> None:
+    page = browser.new_page()
+    # The provider's pages name a font on another host.
+    page.route(lambda url: not url.startswith("http://127.0.0.1:"), lambda route: route.abort())
+    callbacks: list[str] = []
+    page.on("request", lambda it: callbacks.append(it.url) if "/login/callback" in it.url else None)
+    page.goto(f"{home}/topics")
+    page.get_by_role("link", name="single sign-on").click()
+    page.locator("[name=login]").fill("ada")
+    page.locator("[name=password]").fill("any")
+    page.get_by_role("button", name="Sign-in").click()
+    page.get_by_role("button", name="Continue").click()
+    expect(page.locator("[data-label=Topic] a")).to_have_text(["orders"])
+    print("ok  the user sees the topics of her own ACLs")
+
+    other = browser.new_page()
+    assert other.goto(callbacks[0]).status == 401
+    assert other.goto(f"{home}/topics").status == 401
+    print("ok  her callback logs no other browser in")
+
+    stage.wait_for("provider", r"(?s)(granted refresh_token.*){2}")
+    page.goto(f"{home}/topics/orders/produce")
+    page.locator("[name=value]").fill("after the first token")
+    page.get_by_role("button", name="Produce", exact=True).click()
+    stage.wait_for("broker", r'console change user="ada" host=127.0.0.1 .* action=produce .*result="done"')
+    print("ok  tokens are refreshed, and her change is in the audit log")
+
+    cookies = page.context.cookies()
+    page.get_by_role("button", name="Log out").click()
+    page.get_by_role("button", name="Yes, sign me out").click()
+    expect(page.get_by_role("link", name="single sign-on")).to_be_visible()
+    stage.wait_for("provider", "revoked")
+    other.context.add_cookies(cookies)
+    assert other.goto(f"{home}/topics").status == 401
+    print("ok  the logout ends the session and revokes the refresh token")
+
+
+def main() -> None:
+    sys.dont_write_bytecode = True
+    importlib.import_module("console.run").install_driver()
+    stages, steps, api = map(importlib.import_module, ["console.stage", "console.walk", "playwright.sync_api"])
+    api.expect.set_options(timeout=30_000)
+    klamm = Path(sys.argv[1]).resolve()
+    with tempfile.TemporaryDirectory() as folder, stages.Stage(klamm, Path(folder)) as stage:
+        home = set_up(stage, stages.free_addresses(5))
+        with api.sync_playwright() as driver:
+            browser = driver.chromium.launch(executable_path=shutil.which("chromium"), args=steps.FLAGS)
+            walk(stage, browser, api.expect, home)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,1 @@
+"""What all tests with real systems share: the launcher of processes, the way to wait, and the servers."""

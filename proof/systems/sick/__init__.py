@@ -1,0 +1,1 @@
+"""Nodes with full, slow or frozen disks, and nodes that are cut off."""

@@ -1,0 +1,217 @@
+"""Makes one of three real nodes sick in each way, under the load of Java, librdkafka and franz-go.
+
+All clients have their default settings. None may wait longer than 6 s, the node has to come back by itself, and
+the events have to say what happened. Load alone must make no node give way. Needs root, Go and Java.
+
+sick_nodes.py KLAMM KAFKA_JARS PYTHON_WITH_CONFLUENT_KAFKA [KIND[:ROLE]]..
+"""
+
+import ctypes
+import json
+import os
+import re
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, ExitStack, contextmanager
+from itertools import pairwise
+from pathlib import Path
+from typing import BinaryIO
+
+from sick.machines import BOOTSTRAP, IDS, Cluster, Node, process, run, wait_for
+
+SOURCES = Path(__file__).resolve().parents[3] / "proof/peers/src/failover"
+NEW_NETWORK_AND_MOUNTS = 0x40000000 | 0x20000
+WAIT_SECONDS_MAX = 6.0
+SICK_SECONDS = 10
+# franz-go asks for metadata at most once in five seconds, so a fault right after another costs it the rest.
+CALM_SECONDS = 5.5
+# The sick node leads the clients' partition, leads it and is the active controller, or only follows.
+ROLES = ("leader", "controller", "follower")
+
+# Each fault, and a pattern for the event that has to name it.
+KINDS: dict[str, tuple[Callable[[Node], AbstractContextManager[None]], str]] = {
+    "nearly-full": (lambda node: node.filled(30), "is nearly full"),
+    "full": (lambda node: node.filled(0), "is full"),
+    "frozen": (Node.frozen, "is silent"),
+    "slow": (Node.slowed, "is (slow|silent)"),
+    "cut-off": (lambda node: node.dropping("INPUT -s {}", "OUTPUT -d {}"), "has lost its cluster"),
+    "deaf": (lambda node: node.dropping("INPUT -s {}"), "has lost its cluster"),
+    "one-way": (lambda node: node.dropping("INPUT -s {} -m conntrack --ctdir ORIGINAL"), "do not reach it"),
+}
+
+
+class Client:
+    """A producer or consumer of partition 0, which prints a line for each record that gets through."""
+
+    def __init__(self, stack: ExitStack, name: str, command: list[object], errors: BinaryIO) -> None:
+        self.name = name
+        self.times: list[float] = []
+        child = stack.enter_context(process(command, stdout=subprocess.PIPE, stderr=errors))
+        threading.Thread(target=lambda: self.times.extend(time.time() for _ in child.stdout or ()), daemon=True).start()
+
+    def longest_wait(self, begin: float) -> float:
+        times = [begin, *(at for at in self.times if at > begin), time.time()]
+        return max(after - before for before, after in pairwise(times))
+
+
+def build_clients(work: Path, jars: str, python: str) -> dict[str, list[object]]:
+    for name, source in (("main.go", "main.go"), ("go.mod", "go.mod.txt"), ("go.sum", "go.sum.txt")):
+        shutil.copy(SOURCES / "franz_go" / source, work / name)
+    subprocess.run(["go", "build", "-o", "franz-go", "."], cwd=work, check=True)
+    run("javac", "-proc:none", "-cp", f"{jars}/*", "-d", work, SOURCES / "FailoverClient.java")
+    java = ["java", "-Xmx200m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", f"{jars}/*:{work}"]
+    return {
+        "Java": [*java, "FailoverClient"],
+        "librdkafka": [python, SOURCES / "librdkafka.py"],
+        "franz-go": [work / "franz-go"],
+    }
+
+
+def place(cluster: Cluster, work: Path, role: str) -> Node:
+    """Moves the leader of the clients' partition, and returns the node that has this role."""
+    controller = int(cluster.json("quorum", "describe")["leader"])
+    victim = controller if role == "controller" else controller % 3 + 1
+    leader = victim % 3 + 1 if role == "follower" else victim
+    replicas = [leader, *(n for n in IDS if n != leader)]
+    plan = work / "plan.json"
+    plan.write_text(json.dumps({"version": 1, "partitions": [{"topic": "t", "partition": 0, "replicas": replicas}]}))
+    cluster.klamm("partition", "reassign", "--plan", plan, "--execute")
+    cluster.klamm("partition", "elect-leader", "--all")
+    return cluster.nodes[victim]
+
+
+def fall_sick(cluster: Cluster, clients: list[Client], work: Path, kind: str, role: str) -> list[str]:
+    (fault, pattern), node = KINDS[kind], place(cluster, work, role)
+    witness = node.id % 3 + 1
+    time.sleep(CALM_SECONDS)
+    begin, faults = time.time(), []
+    with fault(node):
+        time.sleep(SICK_SECONDS)
+        described = cluster.json("topic", "describe", "t", at=witness)
+        partitions = (described[0] if isinstance(described, list) else described)["partitions"]
+        if any(partition["leader"] == node.id or node.id in partition["isr"] for partition in partitions):
+            faults.append("the node still leads, or is in an ISR")
+        if kind == "full":
+            # The metadata log grows by more than the room in its last block.
+            for turn in range(4):
+                cluster.klamm("config", "set", "--client-metrics", f"m{turn}", f"metrics={'m' * 20_000}", at=witness)
+    sick_until = time.time()
+    cluster.wait_until_healthy()
+    back = time.time() - sick_until
+    waits = {client.name: client.longest_wait(begin) for client in clients}
+    events = cluster.events_since(begin)
+    if not any(event["node"] == node.id and re.search(pattern, event["text"]) for event in events):
+        faults.append(f"no event of the node says '{pattern}'")
+    if not any(f"broker {node.id} left the ISR" in event["text"] for event in events):
+        faults.append("no event says that it left the ISRs")
+    faults += [f"{name} waited {wait:.1f} s" for name, wait in waits.items() if wait > WAIT_SECONDS_MAX]
+    libraries = dict.fromkeys(name.split()[0] for name in waits)
+    longest = (f"{it} {max(wait for name, wait in waits.items() if name.startswith(it)):.1f} s" for it in libraries)
+    print(f"{kind:12} {role:11} {', '.join(longest)}; back after {back:.0f} s", flush=True)
+    if faults:
+        print(*(f"  {it['at_ms'] / 1000 - begin:5.1f} s, node {it['node']}: {it['text']}" for it in events), sep="\n")
+    return faults
+
+
+def last_replica(cluster: Cluster) -> list[str]:
+    """A partition whose only replica is on a nearly full disk goes on."""
+    cluster.klamm("topic", "create", "single", "--partitions", 3, "--replication-factor", 1)
+    begin = time.time()
+    with cluster.nodes[1].filled(30):
+        wait_for("it to give way", lambda: any("left the ISR" in it["text"] for it in cluster.events_since(begin)))
+        for partition in range(3):
+            produce = [str(cluster.binary), "produce", "single", "--partition", str(partition), "-b", BOOTSTRAP]
+            subprocess.run(produce, input=b"x\n", check=True, timeout=30)
+    cluster.klamm("topic", "delete", "single")
+    cluster.wait_until_healthy()
+    print("last-replica takes records on a nearly full disk", flush=True)
+    return [it["text"] for it in cluster.events_since(begin) if "no leader" in it["text"]]
+
+
+@contextmanager
+def overloaded(cluster: Cluster) -> Iterator[None]:
+    """Producers at full speed, a busy loop for each core, and a writer that syncs on each node's disk."""
+    with ExitStack() as stack:
+
+        def loop(script: str) -> None:
+            child = stack.enter_context(process(["sh", "-c", f"while :; do {script}; done"], start_new_session=True))
+            stack.callback(os.killpg, child.pid, signal.SIGKILL)
+
+        for _ in range(2):
+            loop(f"yes {'x' * 1000} | {cluster.binary} produce bulk -b {BOOTSTRAP}")
+        for _ in os.sched_getaffinity(0):
+            loop(":")
+        for node in cluster.nodes.values():
+            loop(f"dd if=/dev/zero of={node.disk}/load bs=1M count=200 conv=fsync status=none")
+        yield
+
+
+def load_alone(cluster: Cluster) -> list[str]:
+    cluster.klamm("topic", "create", "bulk", "--partitions", 3)
+    cluster.klamm("config", "set", "--topic", "bulk", "retention.bytes=10000000", "segment.bytes=10000000")
+    begin = time.time()
+    with overloaded(cluster):
+        time.sleep(float(os.environ.get("LOAD_SECONDS", "60")))
+    cluster.wait_until_healthy()
+    events = [it["text"] for it in cluster.events_since(begin)]
+    print(f"load         {len(events)} events", flush=True)
+    return [text for text in events if re.search("klamm\\.|gives way|lost its cluster|do not reach", text)]
+
+
+def prove(klamm: Path, work: Path, commands: dict[str, list[object]], wanted: list[str]) -> list[str]:
+    faults: list[str] = []
+    with ExitStack() as stack:
+        cluster = Cluster(stack, klamm, work)
+        cluster.klamm("topic", "create", "t", "--partitions", 6)
+        cluster.wait_until_healthy()
+        errors = stack.enter_context((work / "clients.log").open("wb"))
+        clients = [
+            Client(stack, f"{name} {job}", [*command, BOOTSTRAP, "t", job], errors)
+            for name, command in commands.items()
+            for job in ("produce", "produce-idempotent", "consume")
+        ]
+        for client in clients:
+            wait_for(f"the first record of {client.name}", client.times.__len__, 60)
+        for name in wanted:
+            kind, _, role = name.partition(":")
+            if kind in KINDS:
+                for each in [role] if role else ROLES:
+                    faults += [f"{kind}:{each}: {it}" for it in fall_sick(cluster, clients, work, kind, each)]
+            else:
+                faults += [f"{kind}: {it}" for it in {"last-replica": last_replica, "load": load_alone}[kind](cluster)]
+        faults += [f"node {node.id} has ended" for node in cluster.nodes.values() if node.process.poll() is not None]
+    return faults
+
+
+def main() -> int:
+    klamm, jars, python, *wanted = sys.argv[1:]
+    for number in (signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, lambda *_: sys.exit("stopped"))
+    work = Path(tempfile.mkdtemp(prefix="klamm-sick-"))
+    try:
+        commands = build_clients(work, jars, python)
+        # Go may have to fetch modules, so the network is left only now.
+        if ctypes.CDLL(None).unshare(NEW_NETWORK_AND_MOUNTS):
+            raise RuntimeError("namespaces of its own need root")
+        run("mount", "--make-rprivate", "/")
+        faults = prove(Path(klamm).resolve(), work, commands, wanted or [*KINDS, "last-replica", "load"])
+    except RuntimeError as error:
+        faults = [str(error)]
+    finally:
+        for image in work.glob("*.img"):
+            image.unlink()
+    if faults:
+        print(*faults, f"the logs are in {work}", sep="\n", file=sys.stderr)
+        return 1
+    shutil.rmtree(work)
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

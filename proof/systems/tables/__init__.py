@@ -1,0 +1,1 @@
+"""Iceberg tables as pyiceberg, DuckDB and Spark read them."""
