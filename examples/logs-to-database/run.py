@@ -10,7 +10,7 @@ from pathlib import Path
 sys.path.append(str(Path(__file__).resolve().parents[2] / "proof/systems"))
 
 from harness.cluster import Broker, Standalone
-from harness.servers import becomes, until
+from harness.waiting import becomes, until
 
 broker = Broker()
 broker.tool("topic", "create", "requests")

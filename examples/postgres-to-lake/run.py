@@ -7,8 +7,10 @@ from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[2] / "proof/systems"))
 
-from harness.cluster import KLAMM, Standalone
-from harness.servers import PASSWORD, Postgres, becomes, run, until
+from harness.cluster import Standalone
+from harness.launcher import KLAMM, run
+from harness.servers import PASSWORD, Postgres
+from harness.waiting import becomes, until
 from tables.lake import Dev, by_duckdb, table
 
 print("starting klamm dev and PostgreSQL")

@@ -4,10 +4,13 @@ import itertools
 import shutil
 
 from confluent_kafka import Consumer, Producer, TopicPartition
+
 from backup.failing_store import FailingStore
-from harness.nodes import AUTHORIZER, KLAMM, ROOT, Case, address, rest, wait
 from backup.records import batches, is_marker, producer_of, read, values, write
+from harness.launcher import KLAMM, address
+from harness.nodes import AUTHORIZER, ROOT, Case, rest
 from harness.servers import PASSWORD, S3
+from harness.waiting import until
 
 EXPORT = "klamm export --only topics,brokers,groups,acls,quotas"
 THREE = {
@@ -58,7 +61,7 @@ class Cluster(Case):
         for partition, old in before.items():
             producers = sorted({producer_of(it) for it in old} - {-1})
             path, count = self.folder / folder / partition, len(old) + len(producers)
-            wait(f"the batches of {path}", lambda path=path, count=count: len(batches(path)) >= count, 20)
+            until(lambda path=path, count=count: len(batches(path)) >= count, seconds=20, what=f"the batches of {path}")
             new = batches(path)
             self.assertTrue(new[: len(old)] == old, f"{path} has other batches")
             self.assertEqual(sorted(producer_of(it) for it in new[len(old) :]), producers, path)
@@ -93,7 +96,7 @@ class Cluster(Case):
         self.sh("klamm config set --topic table min.cleanable.dirty.ratio=0.001")
         write(old, "table", [f"key {it % 7}" for it in range(70)], {"batch.num.messages": 5})
         tail = itertools.count()
-        wait("compaction", lambda: write(old, "table", [f"tail {next(tail)}"]) or read(old, "table")[0][1] == 63)
+        until(lambda: write(old, "table", [f"tail {next(tail)}"]) or read(old, "table")[0][1] == 63, what="compaction")
         self.transact(old, range(3))
         self.commit(old)
         self.sh("klamm config set --topic orders compression.type=producer")
@@ -150,7 +153,7 @@ class Cluster(Case):
             write(self.login, "table", ["denied"], login | {"sasl.password": "secret"})
         # The new cluster gives out the old producer ids again.
         self.transact(new, [6])
-        wait("the new transaction", lambda: len(read(new, "payments", 3)) == 1500)
+        until(lambda: len(read(new, "payments", 3)) == 1500, what="the new transaction")
 
     def test_apache_kafka_comes_back_as_klamm(self):
         self.environment["KLAMM_BOOTSTRAP"] = old = self.kafka(AUTHORIZER)
@@ -161,7 +164,7 @@ class Cluster(Case):
         self.commit(old)
         self.sh("klamm backup --to backup --once")
         self.transact(old, range(3, 6))
-        wait("the last markers", lambda: len(read(old, "payments", 3)) == 1200)
+        until(lambda: len(read(old, "payments", 3)) == 1200, what="the last markers")
         self.sh("klamm backup --to backup --once")
         self.assertIn("restore into Klamm", self.sh("klamm restore --from backup --topic first=other", 1))
         export = "klamm export --only acls,quotas"

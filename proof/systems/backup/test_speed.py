@@ -13,6 +13,7 @@ import statistics
 import time
 
 from confluent_kafka import Producer
+
 from harness.nodes import Case
 
 RUNS = 5

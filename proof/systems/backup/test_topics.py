@@ -4,8 +4,10 @@ import re
 import shutil
 import time
 
-from harness.nodes import KLAMM, Case, wait
 from backup.records import batches, read, values, write
+from harness.launcher import KLAMM
+from harness.nodes import Case
+from harness.waiting import until
 
 ONCE = "klamm backup --to backup --once"
 RESTORE = "klamm restore --from backup --execute"
@@ -142,7 +144,7 @@ class Topics(Case):
             write(self.broker, "t", written[-1:])
             return any(it.poll() is not None for it in writers)
 
-        wait("a writer to stop", has_one_stopped)
+        until(has_one_stopped, what="a writer to stop")
         has_one_stopped()
         self.assertEqual({it.poll() for it in writers}, {None, 1})
         self.assertIn("another backup writes", (self.folder / "writers.log").read_text())
@@ -167,7 +169,7 @@ class Topics(Case):
             self.nodes[0].wait()
             change()
             self.nodes = [self.spawn("node1", KLAMM, "start", "--config", "node1.properties")]
-            wait("the node", lambda: self.sh("klamm cluster health", None) == "healthy\n")
+            until(lambda: self.sh("klamm cluster health", None) == "healthy\n", what="the node")
 
         data, kept = self.folder / "node1-data", self.folder / "kept"
         restart(lambda: shutil.copytree(data, kept))
@@ -187,7 +189,7 @@ class Topics(Case):
         bases = sorted(int(it.stem) for it in (self.folder / "node1-data/ti-0").glob("*.log"))
         self.assertGreater(len(bases), 2)
         plan = "klamm restore --from tier --topic ti=copy"
-        wait("the uploads", lambda: re.search(r"copy +ti +1 +(2\.[5-9]|3)", self.sh(plan, None)))
+        until(lambda: re.search(r"copy +ti +1 +(2\.[5-9]|3)", self.sh(plan, None)), what="the uploads")
         self.nodes[0].kill()
         self.start("other", {})
         self.sh("klamm restore --from tier --execute")

@@ -16,7 +16,7 @@ from pathlib import Path
 from harness.cluster import Broker, Worker
 from harness.databases import DATABASES
 from harness.debezium import KafkaWorker, capture, failures, schema_of
-from harness.servers import until
+from harness.waiting import until
 
 KAFKAS_JVM = ("-Xms256M", "-Xmx2G", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35")
 SERIES = 10_000

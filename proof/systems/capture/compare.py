@@ -12,14 +12,15 @@ import time
 from functools import partial
 from pathlib import Path
 
-from harness.cluster import Broker, Worker
 from capture.comparison.differences import Group, Record, differences
 from capture.comparison.on_purpose import INTENDED
 from capture.comparison.settings import sets
 from capture.comparison.workload import Workload
+from harness.cluster import Broker, Worker
 from harness.databases import DATABASES, Database
 from harness.debezium import KafkaWorker, capture, failures
-from harness.servers import HERE, becomes, until
+from harness.servers import HERE
+from harness.waiting import becomes, until
 
 Sets = dict[str, dict[str, str]]
 

@@ -15,11 +15,13 @@ from collections.abc import Callable
 from contextlib import nullcontext
 from functools import partial
 
+from capture.pipeline import Items, Pipeline
 from harness import debezium
 from harness.cluster import Broker, capture
 from harness.databases import DATABASES, Database, Postgres18
-from capture.pipeline import Items, Pipeline
-from harness.servers import Postgres, Server, becomes, until
+from harness.launcher import Server
+from harness.servers import Postgres
+from harness.waiting import becomes, until
 
 
 class Fire:

@@ -15,7 +15,8 @@ from contextlib import contextmanager, suppress
 
 from harness.cluster import MIRROR, Broker, Settings, Worker
 from harness.databases import Database, MySql
-from harness.servers import Postgres, becomes, until
+from harness.servers import Postgres
+from harness.waiting import becomes, until
 
 # Enough rows for a kill to interrupt the snapshot. The workload leaves the rows with negative ids alone.
 STILL_ROWS = 15_000

@@ -14,7 +14,7 @@ from functools import partial
 from harness.cluster import Broker, Worker
 from harness.databases import DATABASES, Database
 from harness.debezium import KafkaWorker, capture, failures, schema_of
-from harness.servers import becomes, until
+from harness.waiting import becomes, until
 
 OLD_ROWS = 10
 LARGE_ROWS = 60_000

@@ -7,9 +7,11 @@ import subprocess
 from contextlib import ExitStack
 
 from harness.case import Case
-from harness.cluster import KLAMM, MIRROR, capture
+from harness.cluster import MIRROR, capture
 from harness.databases import Postgres18
-from harness.servers import Postgres, becomes, run, until
+from harness.launcher import KLAMM, run
+from harness.servers import Postgres
+from harness.waiting import becomes, until
 
 LARGE = "(SELECT string_agg(md5(n::text), '') FROM generate_series(1, 500) n)"
 DEBEZIUM = {"connector.class": "io.debezium.connector.postgresql.PostgresConnector"}

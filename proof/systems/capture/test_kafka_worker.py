@@ -5,10 +5,12 @@ import re
 import unittest
 from pathlib import Path
 
-from harness.cluster import KLAMM, Broker
+from harness.cluster import Broker
 from harness.databases import Postgres18
 from harness.debezium import QUICK_JVM, capture, jars
-from harness.servers import HERE, Server, becomes, run
+from harness.launcher import KLAMM, Server, run
+from harness.servers import HERE
+from harness.waiting import becomes
 
 SECTION = (HERE / "../../../docs/connect.md").read_text().split("## Java connectors beside Klamm")[1].split("\n## ")[0]
 

@@ -11,12 +11,15 @@ import bson
 from bson import Binary, Code, DatetimeMS, DBRef, Decimal128, Int64, MaxKey, MinKey, ObjectId, Regex, Timestamp
 from bson.codec_options import CodecOptions
 from bson.raw_bson import RawBSONDocument
-from harness.case import Case, dead_letters
-from harness.cluster import KLAMM, MIRROR, SCHEMALESS, Worker
-from harness.mongo import Mongod, ReplicaSet
 from pymongo import MongoClient
 from pymongo.errors import PyMongoError
-from harness.servers import PASSWORD, becomes, run, scratch, until
+
+from harness.case import Case, dead_letters
+from harness.cluster import MIRROR, SCHEMALESS, Worker
+from harness.launcher import KLAMM, run, scratch
+from harness.mongo import Mongod, ReplicaSet
+from harness.servers import PASSWORD
+from harness.waiting import becomes, until
 
 VALUES = [
     *[None, True, "", "ü\0語😀", -(2**31), Int64(1), Int64(2**63 - 1), 0.1, 5e-324, 1.7976931348623157e308],

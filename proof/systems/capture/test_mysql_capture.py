@@ -8,9 +8,11 @@ from contextlib import contextmanager, suppress
 from typing import Any
 
 from harness.case import Case
-from harness.cluster import KLAMM, Settings, Worker
+from harness.cluster import Settings, Worker
 from harness.databases import MariaDbWithLog, MySql
-from harness.servers import PASSWORD, becomes, until
+from harness.launcher import KLAMM
+from harness.servers import PASSWORD
+from harness.waiting import becomes, until
 
 CHARSETS = {
     "latin1": "é€",

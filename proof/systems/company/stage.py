@@ -1,41 +1,23 @@
-"""Processes of the binary $KLAMM for the tests of this folder, on loopback ports from $KLAMM_PORTS on."""
+"""The processes and the raw connections of this package's tests."""
 
-import itertools
 import os
+import re
 import socket
 import struct
-import subprocess
 import tempfile
-import time
-from collections.abc import Callable
 from pathlib import Path
-from typing import TypeVar
 
-T = TypeVar("T")
-KLAMM = os.environ["KLAMM"]
-PATIENCE_SECONDS = 90
+from harness.launcher import KLAMM, Process, properties, run
+from harness.waiting import PATIENCE_SECONDS
+
 JAVA = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", os.environ.get("KAFKA_JARS", "") + "/*"]
-# Every second port, because a broker's controller takes the one behind its own.
-PORTS = itertools.count(int(os.environ.get("KLAMM_PORTS", "28100")), 2)
 os.environ["no_proxy"] = "127.0.0.1,localhost"
 
 
-def address() -> str:
-    return f"127.0.0.1:{next(PORTS)}"
-
-
-def until(condition: Callable[[], T]) -> T:
-    deadline = time.monotonic() + PATIENCE_SECONDS
-    while not (result := condition()):
-        assert time.monotonic() < deadline, "the condition never came true"
-        time.sleep(0.05)
-    return result
-
-
 def klamm(*arguments: str) -> str:
-    done = subprocess.run([KLAMM, *arguments], capture_output=True, text=True, timeout=PATIENCE_SECONDS, check=False)
-    assert done.returncode == 0, done.stderr
-    return done.stdout
+    """Returns the lines that a command prints."""
+    output = run(KLAMM, *arguments, seconds=PATIENCE_SECONDS)
+    return output and output + "\n"
 
 
 def string(text: str) -> bytes:
@@ -62,25 +44,24 @@ class Stage:
     def __init__(self) -> None:
         self.temporary = tempfile.TemporaryDirectory()
         self.folder = Path(self.temporary.name)
-        self.processes: list[subprocess.Popen[bytes]] = []
+        self.processes: list[Process] = []
 
     def file(self, name: str, settings: dict[str, str]) -> str:
-        (self.folder / name).write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
-        return str(self.folder / name)
+        return str(properties(self.folder / name, settings))
 
     def log(self, name: str) -> str:
         return (self.folder / f"{name}.log").read_text()
 
-    def start(self, name: str, *arguments: str, ready: tuple[str, ...] = (" is ready on ",)) -> subprocess.Popen[bytes]:
-        with (self.folder / f"{name}.log").open("w") as log:
-            process = subprocess.Popen([KLAMM, *arguments], stderr=log)
+    def start(self, name: str, *arguments: str, ready: tuple[str, ...] = (" is ready on ",)) -> Process:
+        log = self.folder / f"{name}.log"
+        log.unlink(missing_ok=True)
+        process = Process(log, [KLAMM, *arguments])
         self.processes.append(process)
-        until(lambda: all(text in self.log(name) for text in ready) or process.poll() is not None)
-        assert process.poll() is None, self.log(name)
+        for text in ready:
+            process.wait_for(re.escape(text))
         return process
 
     def close(self) -> None:
         for process in self.processes:
-            process.kill()
-            process.wait()
+            process.end()
         self.temporary.cleanup()

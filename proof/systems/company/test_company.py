@@ -14,7 +14,10 @@ from confluent_kafka.schema_registry import SchemaRegistryClient, SchemaRegistry
 from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
 from confluent_kafka.serialization import SerializationContext
 from cryptography.hazmat.primitives.asymmetric import rsa
-from company.stage import JAVA, PATIENCE_SECONDS, Stage, Wire, address, klamm, string, until
+
+from company.stage import JAVA, Stage, Wire, klamm, string
+from harness.launcher import address
+from harness.waiting import PATIENCE_SECONDS, until
 
 KEY = rsa.generate_private_key(public_exponent=65537, key_size=2048)
 MODULE = 'org.apache.kafka.common.security.plain.PlainLoginModule required username="node" password="secret"'

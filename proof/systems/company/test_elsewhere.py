@@ -5,7 +5,10 @@ import subprocess
 import unittest
 
 import requests
-from company.stage import JAVA, Stage, address, klamm, until
+
+from company.stage import JAVA, Stage, klamm
+from harness.launcher import Process, address
+from harness.waiting import until
 
 MODULE = 'org.apache.kafka.common.security.plain.PlainLoginModule required username="node" password="secret"'
 NODE, ANN = ("node", "secret"), ("ann", "secret")
@@ -44,7 +47,7 @@ class Elsewhere(unittest.TestCase):
         formatting = ["kafka.tools.StorageTool", "format", "-c", file, "--cluster-id", klamm("random-uuid").strip()]
         subprocess.run([*java, *formatting], check=True, capture_output=True)
         stage.processes.append(
-            subprocess.Popen([*java, "kafka.Kafka", file], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+            Process(self.stage.folder / "kafka.log", [*java, "kafka.Kafka", file])
         )
         login = {"bootstrap.servers": self.broker, "security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN"}
         login["sasl.jaas.config"] = f"{MODULE};"

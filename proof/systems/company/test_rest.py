@@ -14,7 +14,10 @@ from confluent_kafka.schema_registry.json_schema import JSONDeserializer, JSONSe
 from confluent_kafka.schema_registry.protobuf import ProtobufDeserializer, ProtobufSerializer
 from confluent_kafka.serialization import SerializationContext
 from google.protobuf import api_pb2
-from company.stage import PATIENCE_SECONDS, PORTS, Stage, address, klamm, until
+
+from company.stage import Stage, klamm
+from harness.launcher import PORTS, address
+from harness.waiting import PATIENCE_SECONDS, until
 
 ORDER = json.dumps({"type": "record", "name": "Order", "fields": [{"name": "note", "type": ["null", "string"]}]})
 

@@ -16,7 +16,10 @@ from confluent_kafka.schema_registry.json_schema import JSONSerializer
 from confluent_kafka.schema_registry.protobuf import ProtobufSerializer
 from confluent_kafka.serialization import MessageField, SerializationContext
 from google.protobuf import api_pb2
-from company.stage import JAVA, PATIENCE_SECONDS, Stage, Wire, address, klamm, string, until
+
+from company.stage import JAVA, Stage, Wire, klamm, string
+from harness.launcher import address
+from harness.waiting import PATIENCE_SECONDS, until
 
 ORDER = json.dumps({"type": "record", "name": "shop.Order", "fields": [{"name": "id", "type": "int"}]})
 PERSON = json.dumps({"title": "Person", "type": "object", "properties": {"age": {"type": "integer", "minimum": 0}}})

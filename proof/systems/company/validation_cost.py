@@ -16,7 +16,9 @@ from confluent_kafka import Producer
 from confluent_kafka.schema_registry import SchemaRegistryClient
 from confluent_kafka.schema_registry.avro import AvroSerializer
 from confluent_kafka.serialization import SerializationContext
-from company.stage import Stage, address, klamm
+
+from company.stage import Stage, klamm
+from harness.launcher import address
 
 FIELDS = [{"name": "id", "type": "long"}, {"name": "name", "type": "string"}, {"name": "note", "type": "string"}]
 IDS = "--config=confluent.value.schema.validation=true"

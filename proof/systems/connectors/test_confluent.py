@@ -5,10 +5,13 @@ import json
 from urllib.parse import quote
 
 import duckdb
+
 from harness.case import Case, dead_letters
-from harness.cluster import KLAMM, SCHEMALESS
+from harness.cluster import SCHEMALESS
 from harness.databases import MySql
-from harness.servers import PASSWORD, PORTS, S3, OpenSearch, Postgres, becomes, http, run, scratch, until
+from harness.launcher import KLAMM, PORTS, http, run, scratch
+from harness.servers import PASSWORD, S3, OpenSearch, Postgres
+from harness.waiting import becomes, until
 
 LOGIN = {"connection.user": "test", "connection.password": PASSWORD}
 SOURCE = {"connector.class": "io.confluent.connect.jdbc.JdbcSourceConnector", "poll.interval.ms": 200, **LOGIN}

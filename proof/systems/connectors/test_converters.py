@@ -10,15 +10,18 @@ import struct
 import sys
 import uuid
 
-from harness.case import Case, dead_letters
-from harness.cluster import KLAMM, capture
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.schema_registry import SchemaRegistryClient, header_schema_id_serializer
 from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
 from confluent_kafka.schema_registry.json_schema import JSONDeserializer, JSONSerializer
 from confluent_kafka.schema_registry.protobuf import ProtobufDeserializer, ProtobufSerializer
 from confluent_kafka.serialization import MessageField, SerializationContext
-from harness.servers import PASSWORD, Postgres, Server, becomes, run, scratch, until
+
+from harness.case import Case, dead_letters
+from harness.cluster import capture
+from harness.launcher import KLAMM, Server, run, scratch
+from harness.servers import PASSWORD, Postgres
+from harness.waiting import becomes, until
 
 COUNT = 200
 EPOCH = datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC)

@@ -4,9 +4,12 @@ from decimal import Decimal
 
 import duckdb
 import fastavro
+
 from harness.case import Case, dead_letters
 from harness.cluster import MIRROR, SCHEMALESS, capture
-from harness.servers import PASSWORD, MariaDb, Postgres, becomes, scratch, until
+from harness.launcher import scratch
+from harness.servers import PASSWORD, MariaDb, Postgres
+from harness.waiting import becomes, until
 
 COLUMNS = """id int PRIMARY KEY, a bool, b int2, c int8, d real, e float8, f numeric(12,2), g numeric, "h ""'x" text, i bytea,
     j date, k time, l timestamp, m timestamptz, n uuid, o jsonb, p text[], q int[], r inet"""

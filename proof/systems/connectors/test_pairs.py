@@ -15,14 +15,17 @@ from dataclasses import dataclass
 from functools import partial
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-from harness import debezium
 import duckdb
-from harness.case import Case, dead_letters
-from harness.cluster import KLAMM, MIRROR, capture
-from harness.databases import MariaDbWithLog, MySql
-from harness.mongo import ReplicaSet
+
 from connectors.pairs import readers, values
-from harness.servers import PASSWORD, PORTS, S3, OpenSearch, Postgres, Redis, Server, http, scratch, until
+from harness import debezium
+from harness.case import Case, dead_letters
+from harness.cluster import MIRROR, capture
+from harness.databases import MariaDbWithLog, MySql
+from harness.launcher import KLAMM, PORTS, Server, http, scratch
+from harness.mongo import ReplicaSet
+from harness.servers import PASSWORD, S3, OpenSearch, Postgres, Redis
+from harness.waiting import until
 
 SEED = int(os.environ.get("SEED", "1"))
 KEY_TYPES = {"postgres": "text", "sqlite": "text", "mysql": "varchar(20) COLLATE utf8mb4_0900_bin"}

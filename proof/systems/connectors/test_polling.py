@@ -1,7 +1,8 @@
 """The SQL source against MariaDB's own ways, and its warnings of rows that it passes over."""
 
 from harness.case import Case
-from harness.servers import MariaDb, Postgres, becomes
+from harness.servers import MariaDb, Postgres
+from harness.waiting import becomes
 
 
 class WithoutAutocommit(MariaDb):

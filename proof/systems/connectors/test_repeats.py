@@ -9,7 +9,9 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 from harness.case import Case
 from harness.cluster import SCHEMALESS, Worker
-from harness.servers import PASSWORD, PORTS, MariaDb, OpenSearch, Postgres, Redis, becomes, http, scratch, until
+from harness.launcher import PORTS, http, scratch
+from harness.servers import PASSWORD, MariaDb, OpenSearch, Postgres, Redis
+from harness.waiting import becomes, until
 
 PLACEHOLDER = "__debezium_unavailable_value"
 

@@ -4,8 +4,9 @@ import socket
 import time
 import unittest
 
-from harness.cluster import KLAMM, Broker, Worker
-from harness.servers import PORTS, is_free, run, scratch, until
+from harness.cluster import Broker, Worker
+from harness.launcher import KLAMM, PORTS, run, scratch
+from harness.waiting import until
 
 HEARTBEAT_MS, SESSION_MS = 2000, 10000
 
@@ -39,7 +40,7 @@ class Node(Broker):
 
 class Restarts(unittest.TestCase):
     def test_a_coordinator_whose_address_is_silent_is_given_up_within_the_session(self):
-        voters = [next(port for port in PORTS if is_free(port)) for _ in range(3)]
+        voters = [next(PORTS) for _ in range(3)]
         nodes = [Node(number, voters) for number in range(3)]
         for node in nodes:
             self.addCleanup(node.kill)

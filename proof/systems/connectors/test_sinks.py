@@ -4,7 +4,9 @@ import json
 
 from harness.case import Case, dead_letters
 from harness.cluster import SCHEMALESS
-from harness.servers import PASSWORD, MariaDb, Postgres, Redis, becomes, scratch, until
+from harness.launcher import scratch
+from harness.servers import PASSWORD, MariaDb, Postgres, Redis
+from harness.waiting import becomes, until
 
 UPSERT = {"connector.class": "sql-sink", "insert.mode": "upsert", "pk.mode": "record_key", "pk.fields": "id"}
 

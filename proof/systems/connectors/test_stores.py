@@ -6,17 +6,9 @@ from urllib.parse import quote
 
 from harness.case import Case, dead_letters
 from harness.cluster import SCHEMALESS, Worker
-from harness.servers import (
-    PASSWORD,
-    PORTS,
-    S3,
-    OpenSearch,
-    Redis,
-    becomes,
-    http,
-    scratch,
-    until,
-)
+from harness.launcher import PORTS, http, scratch
+from harness.servers import PASSWORD, S3, OpenSearch, Redis
+from harness.waiting import becomes, until
 
 
 class Stores(Case):

@@ -1,21 +1,22 @@
-"""Logs in to a broker's console at npm's oidc-provider, in Chromium. usage: login.py KLAMM"""
+"""Logs in to a broker's console at npm's oidc-provider, in Chromium."""
 
-import importlib
 import shutil
-import subprocess
-import sys
-import tempfile
 from pathlib import Path
-from typing import Any
+
+from playwright.sync_api import Browser, Page, expect, sync_playwright
+
+from console.stage import Stage
+from console.walk import FLAGS
+from harness.launcher import address, program, run, scratch
 
 HERE = Path(__file__).resolve().parent
 
 
-def set_up(stage: Any, addresses: list[str]) -> str:
-    plain, tokens, controller, console, provider = addresses
+def set_up(stage: Stage) -> str:
+    plain, tokens, controller, console, provider = (address() for _ in range(5))
     home = f"http://{console}/kafka"
     shutil.copytree(HERE / "provider", stage.folder, dirs_exist_ok=True)
-    subprocess.run(["npm", "install", "--silent", "--ignore-scripts"], cwd=stage.folder, check=True)
+    run(program("npm", "apt install npm"), "install", "--ignore-scripts", "--no-audit", folder=stage.folder)
     stage.start("provider", f"main.js {provider.split(':')[1]} {home}", Path("node"))
     stage.wait_for("provider", "listening")
     settings = f"""
@@ -39,7 +40,12 @@ def set_up(stage: Any, addresses: list[str]) -> str:
     return home
 
 
-def walk(stage: Any, browser: Any, expect: Any, home: str) -> None:
+def status(page: Page, url: str) -> int | None:
+    response = page.goto(url)
+    return response.status if response else None
+
+
+def walk(stage: Stage, browser: Browser, home: str) -> None:
     page = browser.new_page()
     # The provider's pages name a font on another host.
     page.route(lambda url: not url.startswith("http://127.0.0.1:"), lambda route: route.abort())
@@ -55,8 +61,8 @@ def walk(stage: Any, browser: Any, expect: Any, home: str) -> None:
     print("ok  the user sees the topics of her own ACLs")
 
     other = browser.new_page()
-    assert other.goto(callbacks[0]).status == 401
-    assert other.goto(f"{home}/topics").status == 401
+    assert status(other, callbacks[0]) == 401
+    assert status(other, f"{home}/topics") == 401
     print("ok  her callback logs no other browser in")
 
     stage.wait_for("provider", r"(?s)(granted refresh_token.*){2}")
@@ -72,21 +78,16 @@ def walk(stage: Any, browser: Any, expect: Any, home: str) -> None:
     expect(page.get_by_role("link", name="single sign-on")).to_be_visible()
     stage.wait_for("provider", "revoked")
     other.context.add_cookies(cookies)
-    assert other.goto(f"{home}/topics").status == 401
+    assert status(other, f"{home}/topics") == 401
     print("ok  the logout ends the session and revokes the refresh token")
 
 
 def main() -> None:
-    sys.dont_write_bytecode = True
-    importlib.import_module("console.run").install_driver()
-    stages, steps, api = map(importlib.import_module, ["console.stage", "console.walk", "playwright.sync_api"])
-    api.expect.set_options(timeout=30_000)
-    klamm = Path(sys.argv[1]).resolve()
-    with tempfile.TemporaryDirectory() as folder, stages.Stage(klamm, Path(folder)) as stage:
-        home = set_up(stage, stages.free_addresses(5))
-        with api.sync_playwright() as driver:
-            browser = driver.chromium.launch(executable_path=shutil.which("chromium"), args=steps.FLAGS)
-            walk(stage, browser, api.expect, home)
+    expect.set_options(timeout=30_000)
+    chromium = program("chromium", "apt install chromium")
+    with Stage(scratch()) as stage, sync_playwright() as driver:
+        home = set_up(stage)
+        walk(stage, driver.chromium.launch(executable_path=chromium, args=FLAGS), home)
 
 
 if __name__ == "__main__":

@@ -1,10 +1,11 @@
 """The pages of moves, the balancer's plan, mirrors, tiers, backups and tables, with real work to show."""
 
-import time
-
 from playwright.sync_api import Page, expect
-from console.stage import MARKUP, Stage, free_addresses, orders
+
+from console.stage import MARKUP, Stage, orders
 from console.walk import Walk, link
+from harness.launcher import address, start_node
+from harness.waiting import until
 
 # Topics cannot have markup in their names, and neither can a folder have all of MARKUP.
 ODD_FOLDER = "<img src=x onerror=alert(1)>"
@@ -12,7 +13,7 @@ ODD_FOLDER = "<img src=x onerror=alert(1)>"
 
 def start_cluster(stage: Stage) -> str:
     """Starts two brokers with a remote tier, a Connect worker and a console. Returns the console's address."""
-    first, second, controller = free_addresses(3)
+    first, second, controller = address(), address(), address()
     (stage.folder / "tier").mkdir()
     shared = f"""
         controller.quorum.voters=1@{controller} controller.listener.names=CONTROLLER
@@ -29,9 +30,9 @@ def start_cluster(stage: Stage) -> str:
         (2, f"process.roles=broker listeners=PLAINTEXT://{second}"),
     ]:
         settings = f"node.id={node} log.dirs=data-{node} {own} {shared}"
-        (stage.folder / f"{node}.properties").write_text("\n".join(settings.split()))
-        stage.run(f"format -c {node}.properties --cluster-id={cluster}")
-        stage.start(f"broker-{node}", f"start -c {node}.properties")
+        file = stage.folder / f"{node}.properties"
+        file.write_text("\n".join(settings.split()))
+        stage.keep(f"broker-{node}", start_node(file, cluster, environment=stage.environment))
     stage.environment["KLAMM_BOOTSTRAP"] = first
     for node in (1, 2):
         stage.wait_for(f"broker-{node}", "is ready")
@@ -41,25 +42,27 @@ def start_cluster(stage: Stage) -> str:
     return stage.wait_for("console")
 
 
-def wait_for_cell(page: Page, address: str, selector: str, text: str) -> None:
+def wait_for_cell(page: Page, path: str, selector: str, text: str) -> None:
     """Reloads until an element has a text. Some facts are not renewed on a page that stays open."""
-    deadline = time.monotonic() + 90
-    while True:
-        page.goto(address)
-        if any(text in shown for shown in page.locator(selector).all_inner_texts()):
-            return
-        assert time.monotonic() < deadline, f"{address} lacks {text}: {page.locator('main').inner_text()}"
-        time.sleep(0.5)
+
+    def reload() -> str:
+        page.goto(path)
+        return str(page.locator("main").inner_text())
+
+    def has_text(_: str) -> bool:
+        return any(text in shown for shown in page.locator(selector).all_inner_texts())
+
+    until(reload, has_text, what=f"{text!r} on {path}")
 
 
 def copies(walk: Walk) -> None:
     (folder := walk.stage.folder / "copies").mkdir()
-    with Stage(walk.stage.klamm, folder) as stage:
+    with Stage(folder) as stage:
         stage.environment["KLAMM_REGISTRY"] = walk.stage.environment["KLAMM_REGISTRY"]
         page = walk.open(start_cluster(stage))
 
-        def look(name: str, address: str, selector: str, text: str) -> None:
-            wait_for_cell(page, address, selector, text)
+        def look(name: str, path: str, selector: str, text: str) -> None:
+            wait_for_cell(page, path, selector, text)
             walk.inspect(page, f"full-{name}")
 
         stage.run("topic create ledger --replica-assignment 1,1,1,1,1,1")

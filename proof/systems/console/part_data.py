@@ -7,6 +7,7 @@ from pathlib import Path
 from urllib.parse import quote
 
 from playwright.sync_api import Locator, Page, expect
+
 from console.stage import MARKUP, SECRET
 from console.walk import Walk, button, field, link, shows
 

@@ -1,6 +1,7 @@
 """The operations pages and the map, with markup in every name, below a proxy's path and for two clusters."""
 
 from playwright.sync_api import expect
+
 from console.stage import MARKUP
 from console.walk import ODD_NAME_SHOWN, Walk, button, link, shows
 

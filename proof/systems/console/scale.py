@@ -1,16 +1,16 @@
-"""Times the pages on a cluster with many topics and groups. usage: scale.py KLAMM [TOPICS GROUPS]
+"""Times the pages on a cluster with many topics and groups. usage: python3 -m console.scale [TOPICS GROUPS]
 
 A page answers with a placeholder while a slow fact is found, so the time until its full answer is measured too.
 The overview is visited first, and waits for the sample from which the other pages take their sizes and lags.
 """
 
-import importlib
 import sys
-import tempfile
 import time
-import urllib.request
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
+
+from console.stage import Stage
+from harness.launcher import address, http, scratch
+from harness.waiting import until
 
 PAGES = """/ /map /topics /topics?sort=size /topics/t7 /topics/t7/readers /groups /groups?sort=behind /groups/g7
     /brokers /brokers/1 /brokers/1?tab=partitions /doctor /events /clients /quotas /balance /moves /mirrors /tiers
@@ -21,8 +21,9 @@ SIGNS = {"/": "Healthy", "/map": "Group · ", "/topics": ">7 d<", "/topics?sort=
 
 
 def get(url: str) -> str:
-    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(url, timeout=60) as answer:
-        return str(answer.read().decode())
+    status, text = http("GET", url)
+    assert status == 200, f"{url} is answered with {status}"
+    return text
 
 
 def visit(console: str, page: str) -> tuple[float, float]:
@@ -30,19 +31,19 @@ def visit(console: str, page: str) -> tuple[float, float]:
     began = time.monotonic()
     text = get(console + page)
     first = time.monotonic() - began
-    while SIGNS.get(page, "") not in text or any(it in text for it in PLACEHOLDERS):
-        assert time.monotonic() - began < 120, f"{page} got no full answer"
-        time.sleep(0.1)
-        text = get(console + page)
+
+    def is_full(answer: str) -> bool:
+        return SIGNS.get(page, "") in answer and not any(placeholder in answer for placeholder in PLACEHOLDERS)
+
+    if not is_full(text):
+        until(lambda: get(console + page), is_full, 120, what=f"the full answer of {page}", pause=0.1)
     return first, time.monotonic() - began
 
 
 def main() -> None:
-    sys.dont_write_bytecode = True
-    stages = importlib.import_module("console.stage")
     topics, groups = map(int, sys.argv[2:] or ["10000", "1000"])
-    with tempfile.TemporaryDirectory() as folder, stages.Stage(Path(sys.argv[1]).resolve(), Path(folder)) as stage:
-        [broker] = stages.free_addresses(1)
+    with Stage(scratch()) as stage:
+        broker = address()
         stage.environment["KLAMM_BOOTSTRAP"] = broker
         stage.start("broker", f"start --listen {broker} -d data -s klamm.console.listener=127.0.0.1:0")
         console = stage.wait_for("broker")

@@ -1,15 +1,12 @@
 """A cluster with something to show on every page of the console."""
 
 import json
-import os
-import re
 import signal
-import socket
-import subprocess
 import threading
-import time
 from contextlib import ExitStack
 from pathlib import Path
+
+from harness.launcher import KLAMM, Process, address, clean_environment, run
 
 MARKUP = "\"'></textarea><script>alert(1)</script><img src=x onerror=alert(1)>"
 ODD_NAME = MARKUP + "\x1b[31m\u202e\n/../?#%"
@@ -17,12 +14,6 @@ SECRET = "never-on-a-page"
 ITEMS = ["rope", "helmet", "harness", "wetsuit", "carabiner"]
 AVRO = '{"type": "record", "name": "Payment", "fields": [{"name": "cents", "type": "long"}]}'
 PROTOBUF = 'syntax = "proto3"; message Shipment { string carrier = 1; }'
-
-
-def free_addresses(count: int) -> list[str]:
-    with ExitStack() as stack:
-        sockets = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)]
-        return [f"127.0.0.1:{it.getsockname()[1]}" for it in sockets]
 
 
 def orders(numbers: range) -> str:
@@ -33,48 +24,37 @@ def orders(numbers: range) -> str:
 class Stage(ExitStack):
     """Ends its processes on exit."""
 
-    def __init__(self, klamm: Path, folder: Path) -> None:
+    def __init__(self, folder: Path) -> None:
         super().__init__()
-        self.klamm, self.folder = klamm, folder
-        self.environment = {name: value for name, value in os.environ.items() if not name.startswith("KLAMM_")}
+        self.folder = folder
+        self.processes: dict[str, Process] = {}
+        self.environment = clean_environment()
         self.console = self.guarded_console = ""
 
     def run(self, words: str, *more: str, text: str = "") -> str:
-        command = [str(self.klamm), *words.split(), *more]
-        done = subprocess.run(
-            command,
-            input=text,
-            text=True,
-            capture_output=True,
-            cwd=self.folder,
-            env=self.environment,
-            timeout=60,
-            check=False,
-        )
-        assert done.returncode == 0, f"{command}: {done.stderr}"
-        return done.stdout
+        command = [KLAMM, *words.split(), *more]
+        output = run(*command, text=text, folder=self.folder, environment=self.environment, seconds=60)
+        return output and output + "\n"
 
-    def start(self, name: str, words: str, program: Path | None = None) -> subprocess.Popen[bytes]:
-        with (self.folder / f"{name}.log").open("w") as log:
-            command = [str(program or self.klamm), *words.split()]
-            process = subprocess.Popen(
-                command, stdin=subprocess.PIPE, stdout=log, stderr=log, cwd=self.folder, env=self.environment, bufsize=0
-            )
-        self.callback(self.enter_context(process).kill)
+    def start(self, name: str, words: str, program: Path | None = None) -> Process:
+        command = [program or KLAMM, *words.split()]
+        return self.keep(
+            name, Process(self.folder / f"{name}.log", command, environment=self.environment, has_input=True)
+        )
+
+    def keep(self, name: str, process: Process) -> Process:
+        self.processes[name] = self.enter_context(process)
+        self.callback(process.end)
         return process
 
     def wait_for(self, name: str, pattern: str = r"https?://[\d.:]+(?=\D)") -> str:
-        deadline = time.monotonic() + 60
-        while not (found := re.search(pattern, log := (self.folder / f"{name}.log").read_text())):
-            assert time.monotonic() < deadline, f"{name} did not start: {log}"
-            time.sleep(0.01)
-        return found[0]
+        return self.processes[name].wait_for(pattern)
 
     def set_up(self, bootstrap: str | None) -> None:
         self.environment["KLAMM_BOOTSTRAP"] = bootstrap = bootstrap or self.start_broker()
         self.start("registry", "registry --listen 127.0.0.1:0")
         self.start("connect", "connect --listen 127.0.0.1:0 --set klamm.restart.enable=false")
-        streams = self.start("streams", bootstrap, self.klamm.parent / "examples/word_count")
+        streams = self.start("streams", bootstrap, Path(KLAMM).parent / "examples/word_count")
         self.environment["KLAMM_REGISTRY"] = self.wait_for("registry")
         self.environment["KLAMM_CONNECT_URL"] = self.wait_for("connect")
         self.start("console", "console --listen 127.0.0.1:0")
@@ -87,7 +67,7 @@ class Stage(ExitStack):
     def start_broker(self) -> str:
         """Starts a broker with an open listener, and one with TLS and SCRAM for the console inside it."""
         self.run("cert dev certs")
-        plain, guarded, controller = free_addresses(3)
+        plain, guarded, controller = address(), address(), address()
         settings = f"""
             process.roles=broker,controller node.id=1 controller.quorum.voters=1@{controller}
             listeners=OPEN://{plain},USERS://{guarded},CONTROLLER://{controller}

@@ -8,6 +8,7 @@ from pathlib import Path
 from urllib.parse import quote
 
 from playwright.sync_api import Browser, Locator, Page, expect, sync_playwright
+
 from console.stage import MARKUP, ODD_NAME, SECRET, Stage
 
 FLAGS = [
@@ -228,7 +229,7 @@ class Walk:
 def run(options: Namespace, chromium: str, folder: Path) -> None:
     began = time.monotonic()
     expect.set_options(timeout=30_000)
-    with Stage(options.klamm.resolve(), folder) as stage, sync_playwright() as driver:
+    with Stage(folder) as stage, sync_playwright() as driver:
         stage.set_up(options.bootstrap_server)
         walk = Walk(driver.chromium.launch(executable_path=chromium, args=FLAGS), stage, options.screenshots)
         steps = [Walk.every_page, Walk.live_parts, Walk.keyboard_without_script, Walk.changes]
@@ -238,6 +239,8 @@ def run(options: Namespace, chromium: str, folder: Path) -> None:
         here = Path(__file__).parent
         for file in sorted(here.glob("part_*.py")) + sorted(here.glob("long_*.py") if options.only else []):
             steps += importlib.import_module(f"console.{file.stem}").STEPS
+        unknown = set(options.only or []) - {step.__name__ for step in steps}
+        assert not unknown, f"there are no such steps: {unknown}"
         for step in steps:
             if options.only and step.__name__ not in options.only:
                 continue

@@ -1,16 +1,15 @@
-"""A Klamm broker and Connect workers as processes. KLAMM names the binary, unless it is on the PATH."""
+"""A Klamm broker and Connect workers as processes."""
 
 import json
-import os
 import sys
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from harness.servers import PASSWORD, Postgres, Server, http, program, run, until
-
-KLAMM = program(os.environ.get("KLAMM", "klamm"), "cargo install --path crates/klamm")
+from harness.launcher import KLAMM, Server, http, run
+from harness.servers import PASSWORD, Postgres
+from harness.waiting import until
 
 Settings = Mapping[str, object]
 

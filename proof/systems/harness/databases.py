@@ -12,7 +12,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Self
 
-from harness.servers import CACHE, PASSWORD, Postgres, Server, becomes, program, run, scratch, until
+from harness.launcher import CACHE, Server, program, run, scratch
+from harness.servers import PASSWORD, Postgres
+from harness.waiting import becomes, until
 
 
 def conda(name: str, *packages: str) -> Path:

@@ -4,7 +4,8 @@ from pathlib import Path
 
 from harness.cluster import Broker, Settings, Worker
 from harness.databases import Database
-from harness.servers import CACHE, HERE, PASSWORD, Server, http, program, run
+from harness.launcher import CACHE, Server, http, program, run
+from harness.servers import HERE, PASSWORD
 
 CLASSES = {
     "postgres": "io.debezium.connector.postgresql.PostgresConnector",

@@ -5,10 +5,17 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from harness.databases import conda
 from pymongo import MongoClient
 from pymongo.errors import PyMongoError
-from harness.servers import PASSWORD, Server, scratch, until
+
+from harness.databases import conda
+from harness.launcher import Server, scratch
+from harness.servers import PASSWORD
+from harness.waiting import until
+
+
+def mongodb_programs() -> Path:
+    return conda("mongodb", "mongodb=8.0")
 
 
 class Mongod(Server):
@@ -27,7 +34,7 @@ class Mongod(Server):
         storage = ["--dbpath=data", "--wiredTigerCacheSizeGB=0.25"] if self.program == "mongod" else []
         network = ["--bind_ip=127.0.0.1", f"--port={self.port}", "--nounixsocket"]
         tuning = ["--setParameter=enableTestCommands=1", "--setParameter=diagnosticDataCollectionEnabled=false"]
-        return [str(conda("mongodb", "mongodb") / self.program), *storage, *network, *tuning, *self.options]
+        return [str(mongodb_programs() / self.program), *storage, *network, *tuning, *self.options]
 
     def command_alone(self, command: str | dict[str, Any]) -> dict[str, Any]:
         """Runs a command on this very process, without a login."""

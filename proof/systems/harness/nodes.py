@@ -1,9 +1,5 @@
-"""Starts Klamm and Apache Kafka on loopback for the tests of this folder, and runs commands against them.
+"""The base of tests that run commands against clusters of Klamm and Apache Kafka."""
 
-KLAMM names the binary. The ports are the hundred from KLAMM_PORTS on.
-"""
-
-import itertools
 import json
 import os
 import pty
@@ -11,16 +7,15 @@ import re
 import select
 import subprocess
 import tempfile
-import time
 import unittest
-import urllib.request
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-KLAMM = str(Path(os.environ["KLAMM"]).resolve())
+from harness.launcher import CACHE, KLAMM, Process, address, clean_environment, http, properties, start_node
+from harness.waiting import until
+
 ROOT = Path(__file__).resolve().parents[3]
-PORTS = itertools.count(int(os.environ.get("KLAMM_PORTS", "23000")))
+KAFKA_VERSION = "4.4.0"
 JVM = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx512m"]
 AUTHORIZER = {
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
@@ -36,33 +31,21 @@ SMALL = {
 }
 
 
-def address() -> str:
-    return f"127.0.0.1:{next(PORTS)}"
-
-
-def wait(what: str, condition: Callable[[], Any], seconds: float = 90) -> Any:
-    deadline = time.monotonic() + seconds
-    while not (result := condition()):
-        assert time.monotonic() < deadline, f"waited in vain for {what}"
-        time.sleep(0.2)
-    return result
-
-
 def blocks(page: str) -> list[str]:
     """Returns the shell blocks of a page of the manual."""
     return re.findall(r"```sh\n(.*?)```", (ROOT / "docs" / page).read_text(), re.DOTALL)
 
 
 def rest(url: str, method: str = "GET", body: object = None) -> Any:
-    data = None if body is None else json.dumps(body).encode()
-    request = urllib.request.Request(url, data, {"Content-Type": "application/json"}, method=method)
-    with urllib.request.urlopen(request, timeout=30) as answer:
-        return json.load(answer)
+    """Returns the answer to a request. Raises OSError if it is refused."""
+    status, answer = http(method, url, "" if body is None else json.dumps(body))
+    if status >= 400:
+        raise OSError(f"{method} {url} is answered with {status}: {answer}")
+    return json.loads(answer)
 
 
 def kafka_jars(version: str) -> Path:
-    peers = Path(os.environ.get("KLAMM_PEERS", Path.home() / ".cache/klamm-peers"))
-    folder = peers / f"kafka/earlier-{version}"
+    folder = CACHE / f"kafka/earlier-{version}"
     if not (folder / ".done").exists():
         pom = str(Path(__file__).with_name("kafka.pom.xml"))
         fetch = ["mvn", "-q", "-B", "-f", pom, "dependency:copy-dependencies", f"-DoutputDirectory={folder}"]
@@ -83,16 +66,17 @@ class Case(unittest.TestCase):
     def setUp(self) -> None:
         self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
         (self.folder / "klamm").symlink_to(KLAMM)
-        self.environment = {name: value for name, value in os.environ.items() if not name.startswith("KLAMM_")}
+        self.environment = clean_environment()
         self.environment["PATH"] = f"{self.folder}:{os.environ['PATH']}"
 
-    def spawn(self, name: str, *command: str) -> "subprocess.Popen[bytes]":
-        with (self.folder / f"{name}.log").open("ab") as log:
-            process = subprocess.Popen(
-                command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=self.folder, env=self.environment
-            )
-        self.addCleanup(process.wait)
-        self.addCleanup(process.kill)
+    def spawn(self, name: str, *command: str) -> Process:
+        process = Process(self.folder / f"{name}.log", command, environment=self.environment)
+        self.addCleanup(process.end)
+        return process
+
+    def start_node(self, file: str, cluster: str) -> Process:
+        process = start_node(Path(file), cluster, environment=self.environment)
+        self.addCleanup(process.end)
         return process
 
     def sh(self, script: str, status: int | None = 0) -> str:
@@ -132,9 +116,7 @@ class Case(unittest.TestCase):
         return status, shown.decode()
 
     def file(self, name: str, settings: dict[str, Any]) -> str:
-        path = self.folder / f"{name}.properties"
-        path.write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
-        return str(path)
+        return str(properties(self.folder / f"{name}.properties", settings))
 
     def node_file(self, name: str, node: int, broker: str, voters: list[str], more: dict[str, Any]) -> str:
         settings = {
@@ -153,10 +135,9 @@ class Case(unittest.TestCase):
         cluster, self.nodes = self.sh("klamm random-uuid").strip(), []
         for node, broker in enumerate(brokers, 1):
             file = self.node_file(f"{name}{node}", node, broker, voters, more)
-            self.sh(f"klamm format --config {file} --cluster-id={cluster}")
-            self.nodes.append(self.spawn(f"{name}{node}", KLAMM, "start", "--config", file))
+            self.nodes.append(self.start_node(file, cluster))
         health = f"klamm cluster health -b {brokers[0]} --brokers {count}"
-        wait("Klamm", lambda: self.sh(health, None) == "healthy\n")
+        until(lambda: self.sh(health, None) == "healthy\n", what="Klamm")
         return brokers[0]
 
     def kafka(self, more: dict[str, Any], zookeeper: bool = False) -> str:
@@ -173,19 +154,19 @@ class Case(unittest.TestCase):
             file = self.node_file("kafka", 1, broker, [address()], more)
             self.format_kafka(java, file)
         self.spawn("kafka", *java, "kafka.Kafka", file)
-        wait("Kafka", lambda: "created" in self.sh(f"klamm topic create first -b {broker}", None), 180)
+        until(lambda: "created" in self.sh(f"klamm topic create first -b {broker}", None), seconds=180, what="Kafka")
         return broker
 
     def kafka_4(self, count: int) -> str:
         """Starts a cluster of Apache Kafka 4.4, and returns its first broker."""
         brokers, voters = [address() for _ in range(count)], [address() for _ in range(count)]
-        java = java_with("4.4.0")
+        java = java_with(KAFKA_VERSION)
         for node, broker in enumerate(brokers, 1):
             file = self.node_file(f"kafka{node}", node, broker, voters, {})
             self.format_kafka(java, file)
             self.spawn(f"kafka{node}", *java, "kafka.Kafka", file)
         health = f"klamm cluster health -b {brokers[0]} --brokers {count}"
-        wait("Kafka", lambda: self.sh(health, None) == "healthy\n", 180)
+        until(lambda: self.sh(health, None) == "healthy\n", seconds=180, what="Kafka")
         return brokers[0]
 
     def format_kafka(self, java: list[str], file: str) -> None:
@@ -196,5 +177,5 @@ class Case(unittest.TestCase):
         url = f"http://{address()}"
         self.spawn("registry", KLAMM, "registry", "--bootstrap-server", broker, "--set", f"listeners={url}")
         ready = f"curl -sf -X PUT -H 'Content-Type: application/json' -d '{{\"mode\": \"READWRITE\"}}' {url}/mode"
-        wait("the registry", lambda: self.sh(ready, None))
+        until(lambda: self.sh(ready, None), what="the registry")
         return url

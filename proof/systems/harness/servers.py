@@ -1,144 +1,18 @@
 """Starts the systems that the connectors talk to: on 127.0.0.1, with fresh data, without containers.
 
-All of them are killed, and their data is deleted, when the program ends. The user is `test` and the password
-`test-secret` everywhere. FIRST_PORT chooses the ports.
+The user is `test` and the password `test-secret` everywhere.
 """
 
-import atexit
-import itertools
 import os
-import shutil
-import signal
-import socket
-import subprocess
-import sys
-import tempfile
-import time
-import urllib.error
 import urllib.parse
-import urllib.request
-from collections.abc import Callable
-from contextlib import suppress
 from pathlib import Path
-from typing import TypeVar
 from xml.etree import ElementTree
 
-T = TypeVar("T")
+from harness.launcher import CACHE, PORTS, Server, http, program, run, scratch
+from harness.waiting import becomes
 
 HERE = Path(__file__).resolve().parent
-CACHE = Path(os.environ.get("PEERS_HOME", Path.home() / ".cache/klamm-peers"))
-PORTS = itertools.count(int(os.environ.get("FIRST_PORT", "27100")))
 PASSWORD = "test-secret"
-
-signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
-
-
-def program(name: str, how_to_get: str) -> str:
-    folders = [*sorted(Path("/usr/lib/postgresql").glob("*/bin"), reverse=True), os.environ["PATH"], "/usr/sbin"]
-    found = shutil.which(name, path=":".join(map(str, folders)))
-    return os.path.abspath(found or sys.exit(f"{name} is missing; get it with: {how_to_get}"))
-
-
-def run(*command: object, text: str = "", user: str | None = None) -> str:
-    """Returns the output of a command that gets `text` as its input."""
-    done = subprocess.run([*map(str, command)], input=text, capture_output=True, text=True, user=user, check=False)
-    if done.returncode:
-        raise OSError(f"{command[0]} failed: {done.stderr}{done.stdout}")
-    return done.stdout.rstrip("\n")
-
-
-def http(method: str, url: str, body: str = "") -> tuple[int, str]:
-    request = urllib.request.Request(url, body.encode() or None, {"Content-Type": "application/json"}, method=method)
-    try:
-        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=60) as response:
-            return response.status, response.read().decode()
-    except urllib.error.HTTPError as refusal:
-        with refusal:
-            return refusal.code, refusal.read().decode()
-
-
-def until(read: Callable[[], T], is_right: Callable[[T], object] = bool, seconds: int = 90) -> T:
-    """Repeats `read` until its result is right."""
-    deadline = time.monotonic() + seconds
-    while True:
-        try:
-            if is_right(found := read()):
-                return found
-            last = repr(found)
-        except OSError as error:
-            last = str(error)
-        if time.monotonic() > deadline:
-            raise AssertionError(f"after {seconds} s the result is still {last[:3000]}")
-        time.sleep(0.4)
-
-
-def becomes(read: Callable[[], object], expected: object, seconds: int = 90) -> None:
-    until(read, lambda found: found == expected, seconds)
-
-
-def scratch() -> Path:
-    folder = tempfile.mkdtemp(prefix="klamm-systems-")
-    atexit.register(shutil.rmtree, folder, ignore_errors=True)
-    return Path(folder)
-
-
-class Server:
-    """A process with a port and a folder. After `kill`, `start` runs it again on the same data."""
-
-    user: str | None = None
-
-    def __init__(self) -> None:
-        self.port = next(port for port in PORTS if is_free(port))
-        self.address = f"127.0.0.1:{self.port}"
-        self.folder = scratch()
-        if self.user:
-            shutil.chown(self.folder, self.user)
-        self.command = self.prepare()
-        self.start()
-
-    def prepare(self) -> list[str]:
-        """Sets up the folder and returns the command."""
-        raise NotImplementedError
-
-    def is_ready(self) -> bool:
-        socket.create_connection(("127.0.0.1", self.port)).close()
-        return True
-
-    def start(self) -> None:
-        with (self.folder / "log").open("a") as log:
-            self.process = subprocess.Popen(
-                self.command, cwd=self.folder, stdin=subprocess.DEVNULL, stdout=log, stderr=log, user=self.user
-            )
-        atexit.register(self.kill)
-        until(lambda: self.process.poll() is not None or self.is_ready(), seconds=300)
-        if self.process.poll() is not None:
-            raise OSError(f"{self.command[0]} ended:\n{self.log()}")
-
-    def kill(self) -> None:
-        """Sends SIGKILL to the process and its children."""
-        if self.process.poll() is not None:
-            return
-        self.process.send_signal(signal.SIGSTOP)
-        with suppress(OSError):
-            for child in run("pgrep", "-P", self.process.pid).split():
-                os.kill(int(child), signal.SIGKILL)
-        self.process.kill()
-        self.process.wait()
-
-    def log(self) -> str:
-        return (self.folder / "log").read_text(errors="replace")[-4000:]
-
-    def create_certificate(self) -> None:
-        """Writes `server.key` and a self-signed `server.crt` for 127.0.0.1."""
-        options = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=test -addext"
-        files = ["-keyout", self.folder / "server.key", "-out", self.folder / "server.crt"]
-        run("openssl", *options.split(), "subjectAltName=IP:127.0.0.1", *files, user=self.user)
-
-
-def is_free(port: int) -> bool:
-    with suppress(OSError), socket.create_server(("127.0.0.1", port)):
-        return True
-    return False
 
 
 class Postgres(Server):

@@ -8,7 +8,10 @@ import threading
 import time
 
 from confluent_kafka import Consumer, Producer
-from harness.nodes import AUTHORIZER, ROOT, Case, address, blocks, rest, wait
+
+from harness.launcher import address
+from harness.nodes import AUTHORIZER, ROOT, Case, blocks, rest
+from harness.waiting import until
 
 HOUR_MS = 3_600_000
 
@@ -44,8 +47,11 @@ class Definitions(Case):
         self.sh("klamm apply shop/cluster.yaml --check", 1)
         self.sh("klamm apply shop/cluster.yaml --execute; klamm apply shop/cluster.yaml --check")
         order = {"name": "Order", "subject": "orders-value", "version": 1}
-        for subject, body in [("batch", {"schema": '{"type":"array","items":"Order"}', "references": [order]}),
-                              (":.eu:name", {"schema": '"string"'}), ("gone", {"schema": '"long"'})]:
+        for subject, body in [
+            ("batch", {"schema": '{"type":"array","items":"Order"}', "references": [order]}),
+            (":.eu:name", {"schema": '"string"'}),
+            ("gone", {"schema": '"long"'}),
+        ]:
             rest(f"{registry}/subjects/{subject}/versions", "POST", body)
         rest(f"{registry}/subjects/gone", "DELETE")
         rest(f"{registry}/mode/batch", "PUT", {"mode": "READONLY"})
@@ -53,12 +59,16 @@ class Definitions(Case):
         there = f"-b {second} --registry {other}"
         self.sh(f"klamm apply cluster.yaml --execute {there}")
         self.assertEqual(self.sh(f"klamm export {there}"), self.sh("klamm export"))
-        known = [[(it["subject"], it["id"], it["guid"]) for it in rest(f"{url}/schemas?deleted=true")]
-                 for url in (registry, other)]
+        known = [
+            [(it["subject"], it["id"], it["guid"]) for it in rest(f"{url}/schemas?deleted=true")]
+            for url in (registry, other)
+        ]
         self.assertEqual(*known)
 
         # One refused change stops all of them.
-        versions = "schemas: {subjects: {orders-value: {settings: {compatibility: FULL}, versions: [{schema: '\"int\"'}]}}}"
+        versions = (
+            "schemas: {subjects: {orders-value: {settings: {compatibility: FULL}, versions: [{schema: '\"int\"'}]}}}"
+        )
         topics = "topics: {fresh: , orders: {partitions: 1}, wide: {replication-factor: 3}}"
         (self.folder / "bad.yaml").write_text(f"{topics}\n{versions}")
         said = self.sh("klamm apply bad.yaml --execute", 1)
@@ -82,19 +92,31 @@ class Questions(Case):
         state = "klamm export; klamm topic offsets a; klamm user list; klamm group describe g --json | grep -v seconds"
         before = self.sh(state)
         for command in [
-            "topic delete '^[ab]'", "topic delete-records a --before end -x", "topic alter a --partitions 2",
-            "topic alter a --config retention.ms=1h", "config set --topic a cleanup.policy=compact",
-            "config set --cluster log.retention.ms=1h", "group delete g", "group delete-offsets g --topic a",
-            "group reset-offsets g --topic a --to-latest -x", "user delete u", "user create u --replace",
-            "partition elect-leader --all --unclean", "transaction abort --transactional-id t",
+            "topic delete '^[ab]'",
+            "topic delete-records a --before end -x",
+            "topic alter a --partitions 2",
+            "topic alter a --config retention.ms=1h",
+            "config set --topic a cleanup.policy=compact",
+            "config set --cluster log.retention.ms=1h",
+            "group delete g",
+            "group delete-offsets g --topic a",
+            "group reset-offsets g --topic a --to-latest -x",
+            "user delete u",
+            "user create u --replace",
+            "partition elect-leader --all --unclean",
+            "transaction abort --transactional-id t",
         ]:
             status, shown = self.at_terminal(f"klamm {command}", "[y/N]", "\n")
             self.assertTrue(status == 1 and "[y/N]" in shown, f"{command}: {shown}")
         self.assertEqual(self.sh(state), before)
         self.assertEqual(self.at_terminal("klamm topic delete a", "[y/N]", "y\n")[0], 0)
-        for command in ["klamm config set --topic b retention.ms=30d", "klamm topic delete b --yes",
-                        "KLAMM_YES=1 klamm topic delete c", "klamm topic delete d >/dev/null",
-                        "klamm kafka-consumer-groups --bootstrap-server $KLAMM_BOOTSTRAP --delete --group g || true"]:
+        for command in [
+            "klamm config set --topic b retention.ms=30d",
+            "klamm topic delete b --yes",
+            "KLAMM_YES=1 klamm topic delete c",
+            "klamm topic delete d >/dev/null",
+            "klamm kafka-consumer-groups --bootstrap-server $KLAMM_BOOTSTRAP --delete --group g || true",
+        ]:
             status, shown = self.at_terminal(command, "[y/N]", "n\n")
             self.assertTrue(status == 0 and "[y/N]" not in shown, f"{command}: {shown}")
 
@@ -105,8 +127,13 @@ class Doctor(Case):
         return {it["check"]: it for it in report["findings"]}
 
     def test_each_fault_is_found_and_its_command_mends_it(self):
-        safe = {"default.replication.factor": 3, "min.insync.replicas": 2, "offsets.topic.replication.factor": 3,
-                "transaction.state.log.replication.factor": 3, "transaction.state.log.min.isr": 2}
+        safe = {
+            "default.replication.factor": 3,
+            "min.insync.replicas": 2,
+            "offsets.topic.replication.factor": 3,
+            "transaction.state.log.replication.factor": 3,
+            "transaction.state.log.min.isr": 2,
+        }
         broker = self.environment["KLAMM_BOOTSTRAP"] = self.klamm("a", safe, 3)
         machine = {"disk-nearly-full", "disk-filling"}
         self.sh("klamm topic create orders --partitions 3")
@@ -119,7 +146,7 @@ class Doctor(Case):
         for hours in (3, 2, 1):
             producer.produce("old", b"x", timestamp=int(time.time() * 1000) - hours * HOUR_MS)
         producer.flush()
-        self.sh("klamm group reset-offsets \"it's\" --topic old --to-offset 1 -x")
+        self.sh('klamm group reset-offsets "it\'s" --topic old --to-offset 1 -x')
         self.assertAlmostEqual(json.loads(self.sh("klamm group list --lag --json"))[0]["lag_seconds"], 7200, delta=300)
         self.sh("klamm topic delete-records old --before 2 -x")
         stuck = Producer({"bootstrap.servers": broker, "transactional.id": "s t", "transaction.timeout.ms": 600000})
@@ -127,17 +154,24 @@ class Doctor(Case):
         stuck.begin_transaction()
         stuck.produce("orders", b"x")
         stuck.flush()
-        faults = ["single-replica", "minimum-too-low", "minimum-too-high", "unclean-election", "transaction-long",
-                  "group-overtaken", "group-behind"]
+        faults = [
+            "single-replica",
+            "minimum-too-low",
+            "minimum-too-high",
+            "unclean-election",
+            "transaction-long",
+            "group-overtaken",
+            "group-behind",
+        ]
         found = self.findings("--max-transaction 1ms")
         print(self.sh("klamm doctor --max-transaction 1ms", 1))
         self.assertIn("is 1h", found["group-behind"]["what"])
         for check in faults:
             self.sh("\n".join(line for line in found[check]["mend"] if "DURATION" not in line))
-        wait("the mends", lambda: not self.findings("--max-transaction 1ms").keys() & set(faults), 20)
+        until(lambda: not self.findings("--max-transaction 1ms").keys() & set(faults), seconds=20, what="the mends")
 
         self.nodes[2].kill()
-        wait("a fenced broker", lambda: "broker-fenced" in self.findings())
+        until(lambda: "broker-fenced" in self.findings(), what="a fenced broker")
         self.assertIn("Broker 3 is down", self.findings()["partitions-out-of-sync"]["why"])
 
     def test_a_hanging_transaction(self):
@@ -149,17 +183,22 @@ class Doctor(Case):
         self.assertNotIn("transaction-hanging", self.findings())
 
     def test_a_busy_node_with_a_flapping_group_and_an_old_certificate(self):
-        self.sh("openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 3 -subj /CN=node "
-                "-keyout key.pem -out cert.pem; cat key.pem cert.pem > node.pem")
+        self.sh(
+            "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 3 -subj /CN=node "
+            "-keyout key.pem -out cert.pem; cat key.pem cert.pem > node.pem"
+        )
         broker, voter = address(), address()
-        tls = {"listeners": f"PLAINTEXT://{broker},CONTROLLER://{voter},SSL://{address()}",
-               "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SSL:SSL",
-               "ssl.keystore.type": "PEM", "ssl.keystore.location": "node.pem"}
+        tls = {
+            "listeners": f"PLAINTEXT://{broker},CONTROLLER://{voter},SSL://{address()}",
+            "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SSL:SSL",
+            "ssl.keystore.type": "PEM",
+            "ssl.keystore.location": "node.pem",
+        }
         file = self.node_file("a", 1, broker, [voter], tls)
         self.sh(f"klamm format --config {file} --cluster-id=$(klamm random-uuid)")
         self.spawn("a", "bash", "-c", f"exec klamm start --config {file}")
         self.environment["KLAMM_BOOTSTRAP"] = broker
-        wait("the node", lambda: "created" in self.sh("klamm topic create busy idle", None))
+        until(lambda: "created" in self.sh("klamm topic create busy idle", None), what="the node")
         stop = threading.Event()
 
         def flap():
@@ -181,7 +220,7 @@ class Doctor(Case):
             self.addCleanup(thread.join)
         self.addCleanup(stop.set)
         # The doctor watches the groups that exist when it begins.
-        wait("the group", lambda: "flaps" in self.sh("klamm group list"))
+        until(lambda: "flaps" in self.sh("klamm group list"), what="the group")
         found = self.findings("--sample 8s")
         self.assertIn("group-flapping", found)
         top = json.loads(self.sh("klamm top --json"))

@@ -6,7 +6,10 @@ from collections import Counter
 
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
-from harness.nodes import AUTHORIZER, KLAMM, ROOT, Case, blocks, rest, wait
+
+from harness.launcher import KLAMM
+from harness.nodes import AUTHORIZER, ROOT, Case, blocks, rest
+from harness.waiting import until
 
 
 def read(broker, topic, partitions):
@@ -70,7 +73,7 @@ class Migration(Case):
         self.assertIn("nothing is copied yet", self.sh(names + finish, 1))
 
         copying = self.spawn("copy", "bash", "-c", f"{names}exec {copy}")
-        wait("the copies", lambda: "caught up" in (self.folder / "copy.log").read_text())
+        until(lambda: "caught up" in (self.folder / "copy.log").read_text(), what="the copies")
         copying.kill()
         self.fill(old, 6)
         self.sh("klamm acl add --allow late --consumer --topic orders --group late; klamm topic create late")
@@ -80,7 +83,7 @@ class Migration(Case):
 
         copying = self.spawn("copy", "bash", "-c", f"{names}exec {copy}")
         member = self.spawn("member", KLAMM, "consume", "orders", "--group", "busy")
-        wait("a member", lambda: "Stable" in self.sh("klamm group describe busy", None))
+        until(lambda: "Stable" in self.sh("klamm group describe busy", None), what="a member")
         self.assertIn("busy", self.sh(names + finish, 1))
         member.terminate()
         member.wait()
@@ -93,7 +96,11 @@ class Migration(Case):
 
         records = read(old, "orders", 6)
         self.assertEqual((len(records), records), (4000, read(new, "orders", 6)))
-        for command in ["acl list", "quota list", "group reset-offsets connect-sink --all-topics --to-current --export"]:
+        for command in [
+            "acl list",
+            "quota list",
+            "group reset-offsets connect-sink --all-topics --to-current --export",
+        ]:
             sides = [sorted(self.sh(f"klamm {command} -b {it}").splitlines()) for it in (old, new)]
             self.assertEqual(*sides)
         for id in (1, 2, 3):
@@ -106,7 +113,7 @@ class Migration(Case):
         old, second, new = self.klamm("old", guarded), self.klamm("second", {}), self.klamm("new", AUTHORIZER)
         self.sh(f"klamm topic create open pay -b {old}; echo a | klamm produce pay -b {old}")
         self.sh(f"klamm acl add --allow pay --consumer --topic pay --group pay -b {old}")
-        wait("the ACL", lambda: "pay" not in self.sh(f"klamm topic list -b {old}"))
+        until(lambda: "pay" not in self.sh(f"klamm topic list -b {old}"), what="the ACL")
         self.assertIn("deny this user: pay", self.sh(f"klamm migrate --from {old} --to {new} --execute --once", 1))
         self.assertIn("topic pay cannot be compared", self.sh(f"klamm migrate compare --from {old} --to {new}", 1))
 
@@ -138,7 +145,7 @@ class Migration(Case):
         # Each broker also has one partition of the offsets and one of the transactions.
         self.assertEqual(replicas(), {1: 10, 2: 2})
         self.sh(f"klamm cluster balance --execute --throttle 100MB -b {old}")
-        wait("even replicas", lambda: replicas() == {1: 6, 2: 6})
+        until(lambda: replicas() == {1: 6, 2: 6}, what="even replicas")
         self.assertNotIn("throttled", self.sh(f"klamm export -b {old}"))
 
         self.assertIn("Apache Kafka 4.", self.sh(f"klamm migrate check --from {old}"))

@@ -8,34 +8,17 @@ import json
 import os
 import subprocess
 import threading
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
+from harness.launcher import KLAMM, run, start_node
+from harness.waiting import until
+
 IDS = (1, 2, 3)
 BOOTSTRAP = ",".join(f"10.0.0.{n}:9092" for n in IDS)
 DISK_MIB = 1024
-
-
-def run(*command: object) -> str:
-    done = subprocess.run([str(word) for word in command], capture_output=True, text=True, timeout=60, check=False)
-    if done.returncode:
-        raise RuntimeError(f"{' '.join(map(str, command))}: {done.stderr.strip()}")
-    return done.stdout
-
-
-def wait_for(what: str, holds: Callable[[], object], seconds: float = 120) -> None:
-    deadline, reason = time.monotonic() + seconds, ""
-    while time.monotonic() < deadline:
-        try:
-            if holds():
-                return
-        except RuntimeError as error:
-            reason = f": {error}"
-        time.sleep(0.5)
-    raise RuntimeError(f"waited {seconds} s in vain for {what}{reason}")
 
 
 @contextmanager
@@ -70,13 +53,15 @@ def frozen(folder: Path) -> Iterator[None]:
 
 
 class Node:
-    def __init__(self, stack: ExitStack, klamm: Path, work: Path, number: int, cluster_id: str) -> None:
+    def __init__(self, stack: ExitStack, work: Path, number: int, cluster_id: str) -> None:
         self.id, self.outer, self.disk = number, work / f"outer-{number}", work / f"disk-{number}"
         self.log = work / f"{number}.log"
         stack.enter_context(mounted(work / f"{number}.img", self.outer, DISK_MIB + 200))
         stack.enter_context(mounted(self.outer / "disk.img", self.disk, DISK_MIB))
         self.holder = stack.enter_context(process(["unshare", "--net", "sleep", "infinity"])).pid
-        wait_for("a namespace", lambda: os.readlink(f"/proc/{self.holder}/ns/net") != os.readlink("/proc/self/ns/net"))
+        until(
+            lambda: os.readlink(f"/proc/{self.holder}/ns/net") != os.readlink("/proc/self/ns/net"), what="a namespace"
+        )
         run("ip", "link", "add", "name", f"node{number}", "type", "veth", "peer", "name", "eth0", "netns", self.holder)
         run("ip", "link", "set", "dev", f"node{number}", "master", "switch", "up")
         run(*self.inside("ip", "address", "add", f"10.0.0.{number}/24", "dev", "eth0"))
@@ -93,9 +78,8 @@ class Node:
             "offsets.topic.num.partitions=3\nlog.retention.check.interval.ms=1000\nlog.segment.delete.delay.ms=100\n"
             "log.initial.task.delay.ms=1000\n"
         )
-        run(klamm, "format", "--config", settings, "--cluster-id", cluster_id)
-        log = stack.enter_context(self.log.open("wb"))
-        self.process = stack.enter_context(process(self.inside(klamm, "start", "--config", settings), stderr=log))
+        self.process = start_node(settings, cluster_id, wrapper=self.inside())
+        stack.callback(self.process.end)
 
     def inside(self, *command: object) -> list[object]:
         return ["nsenter", "--target", self.holder, "--net", *command]
@@ -150,24 +134,23 @@ class Node:
 
 
 class Cluster:
-    def __init__(self, stack: ExitStack, klamm: Path, work: Path) -> None:
-        self.binary = klamm
+    def __init__(self, stack: ExitStack, work: Path) -> None:
         run("ip", "link", "add", "name", "switch", "type", "bridge")
         run("ip", "address", "add", "10.0.0.100/24", "dev", "switch")
         for device in ("lo", "switch"):
             run("ip", "link", "set", "dev", device, "up")
-        cluster_id = run(klamm, "random-uuid").strip()
-        self.nodes = {number: Node(stack, klamm, work, number, cluster_id) for number in IDS}
+        cluster_id = run(KLAMM, "random-uuid")
+        self.nodes = {number: Node(stack, work, number, cluster_id) for number in IDS}
         self.wait_until_healthy()
 
     def klamm(self, *words: object, at: int | None = None) -> str:
-        return run(self.binary, *words, "-b", f"10.0.0.{at}:9092" if at else BOOTSTRAP)
+        return run(KLAMM, *words, "-b", f"10.0.0.{at}:9092" if at else BOOTSTRAP, seconds=60)
 
     def json(self, *words: object, at: int | None = None) -> Any:
         return json.loads(self.klamm(*words, "--json", at=at))
 
     def wait_until_healthy(self) -> None:
-        wait_for("a healthy cluster", lambda: self.klamm("cluster", "health", "--brokers", len(IDS)))
+        until(lambda: self.klamm("cluster", "health", "--brokers", len(IDS)), seconds=120, what="a healthy cluster")
 
     def events_since(self, since: float) -> list[dict[str, Any]]:
         return [event for event in self.json("cluster", "events")["events"] if event["at_ms"] >= since * 1000]

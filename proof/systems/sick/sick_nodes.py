@@ -3,7 +3,7 @@
 All clients have their default settings. None may wait longer than 6 s, the node has to come back by itself, and
 the events have to say what happened. Load alone must make no node give way. Needs root, Go and Java.
 
-sick_nodes.py KLAMM KAFKA_JARS PYTHON_WITH_CONFLUENT_KAFKA [KIND[:ROLE]]..
+usage: python3 -m sick.sick_nodes KAFKA_JARS [KIND[:ROLE]]..
 """
 
 import ctypes
@@ -23,7 +23,9 @@ from itertools import pairwise
 from pathlib import Path
 from typing import BinaryIO
 
-from sick.machines import BOOTSTRAP, IDS, Cluster, Node, process, run, wait_for
+from harness.launcher import KLAMM, run
+from harness.waiting import until
+from sick.machines import BOOTSTRAP, IDS, Cluster, Node, process
 
 SOURCES = Path(__file__).resolve().parents[3] / "proof/peers/src/failover"
 NEW_NETWORK_AND_MOUNTS = 0x40000000 | 0x20000
@@ -60,7 +62,7 @@ class Client:
         return max(after - before for before, after in pairwise(times))
 
 
-def build_clients(work: Path, jars: str, python: str) -> dict[str, list[object]]:
+def build_clients(work: Path, jars: str) -> dict[str, list[object]]:
     for name, source in (("main.go", "main.go"), ("go.mod", "go.mod.txt"), ("go.sum", "go.sum.txt")):
         shutil.copy(SOURCES / "franz_go" / source, work / name)
     subprocess.run(["go", "build", "-o", "franz-go", "."], cwd=work, check=True)
@@ -68,7 +70,7 @@ def build_clients(work: Path, jars: str, python: str) -> dict[str, list[object]]
     java = ["java", "-Xmx200m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", f"{jars}/*:{work}"]
     return {
         "Java": [*java, "FailoverClient"],
-        "librdkafka": [python, SOURCES / "librdkafka.py"],
+        "librdkafka": [sys.executable, SOURCES / "librdkafka.py"],
         "franz-go": [work / "franz-go"],
     }
 
@@ -124,9 +126,13 @@ def last_replica(cluster: Cluster) -> list[str]:
     cluster.klamm("topic", "create", "single", "--partitions", 3, "--replication-factor", 1)
     begin = time.time()
     with cluster.nodes[1].filled(30):
-        wait_for("it to give way", lambda: any("left the ISR" in it["text"] for it in cluster.events_since(begin)))
+        until(
+            lambda: any("left the ISR" in it["text"] for it in cluster.events_since(begin)),
+            seconds=120,
+            what="it to give way",
+        )
         for partition in range(3):
-            produce = [str(cluster.binary), "produce", "single", "--partition", str(partition), "-b", BOOTSTRAP]
+            produce = [KLAMM, "produce", "single", "--partition", str(partition), "-b", BOOTSTRAP]
             subprocess.run(produce, input=b"x\n", check=True, timeout=30)
     cluster.klamm("topic", "delete", "single")
     cluster.wait_until_healthy()
@@ -144,7 +150,7 @@ def overloaded(cluster: Cluster) -> Iterator[None]:
             stack.callback(os.killpg, child.pid, signal.SIGKILL)
 
         for _ in range(2):
-            loop(f"yes {'x' * 1000} | {cluster.binary} produce bulk -b {BOOTSTRAP}")
+            loop(f"yes {'x' * 1000} | {KLAMM} produce bulk -b {BOOTSTRAP}")
         for _ in os.sched_getaffinity(0):
             loop(":")
         for node in cluster.nodes.values():
@@ -164,10 +170,10 @@ def load_alone(cluster: Cluster) -> list[str]:
     return [text for text in events if re.search("klamm\\.|gives way|lost its cluster|do not reach", text)]
 
 
-def prove(klamm: Path, work: Path, commands: dict[str, list[object]], wanted: list[str]) -> list[str]:
+def prove(work: Path, commands: dict[str, list[object]], wanted: list[str]) -> list[str]:
     faults: list[str] = []
     with ExitStack() as stack:
-        cluster = Cluster(stack, klamm, work)
+        cluster = Cluster(stack, work)
         cluster.klamm("topic", "create", "t", "--partitions", 6)
         cluster.wait_until_healthy()
         errors = stack.enter_context((work / "clients.log").open("wb"))
@@ -177,7 +183,7 @@ def prove(klamm: Path, work: Path, commands: dict[str, list[object]], wanted: li
             for job in ("produce", "produce-idempotent", "consume")
         ]
         for client in clients:
-            wait_for(f"the first record of {client.name}", client.times.__len__, 60)
+            until(client.times.__len__, seconds=60, what=f"the first record of {client.name}")
         for name in wanted:
             kind, _, role = name.partition(":")
             if kind in KINDS:
@@ -190,18 +196,18 @@ def prove(klamm: Path, work: Path, commands: dict[str, list[object]], wanted: li
 
 
 def main() -> int:
-    klamm, jars, python, *wanted = sys.argv[1:]
+    jars, *wanted = sys.argv[1:]
     for number in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, lambda *_: sys.exit("stopped"))
     work = Path(tempfile.mkdtemp(prefix="klamm-sick-"))
     try:
-        commands = build_clients(work, jars, python)
+        commands = build_clients(work, jars)
         # Go may have to fetch modules, so the network is left only now.
         if ctypes.CDLL(None).unshare(NEW_NETWORK_AND_MOUNTS):
             raise RuntimeError("namespaces of its own need root")
         run("mount", "--make-rprivate", "/")
-        faults = prove(Path(klamm).resolve(), work, commands, wanted or [*KINDS, "last-replica", "load"])
-    except RuntimeError as error:
+        faults = prove(work, commands, wanted or [*KINDS, "last-replica", "load"])
+    except (AssertionError, OSError, RuntimeError) as error:
         faults = [str(error)]
     finally:
         for image in work.glob("*.img"):

@@ -9,10 +9,12 @@ from typing import Any
 import duckdb
 import duckdb_extensions
 import pyarrow.parquet
-from harness.cluster import KLAMM, Broker
-from harness.debezium import QUICK_JVM, jars
 from pyiceberg.catalog import load_catalog
-from harness.servers import HERE, PASSWORD, PORTS, S3, Server, http, run, scratch
+
+from harness.cluster import Broker
+from harness.debezium import QUICK_JVM, jars
+from harness.launcher import KLAMM, PORTS, Server, http, run, scratch
+from harness.servers import HERE, PASSWORD, S3
 
 Rows = list[dict[str, Any]]
 
@@ -58,12 +60,12 @@ class Catalog(Server):
 
 
 class Dev(Broker):
-    """`klamm dev`. Its controller takes the port after the broker's."""
+    """`klamm dev`, with a reserved port for each of its services."""
 
     def prepare(self) -> list[str]:
-        _, *ports = (next(PORTS) for _ in range(5))
+        ports = [next(PORTS) for _ in range(5)]
         self.registry, self.connect, self.url = (f"http://127.0.0.1:{port}" for port in ports[:3])
-        names = ["registry", "connect", "catalog", "console"]
+        names = ["registry", "connect", "catalog", "console", "rest"]
         flags = [f"--{name}-port={port}" for name, port in zip(names, ports, strict=True)]
         return [KLAMM, "dev", f"--port={self.port}", "--set=group.initial.rebalance.delay.ms=0", *flags]
 

@@ -11,8 +11,7 @@ from pathlib import Path
 
 from harness.cluster import SCHEMALESS, Broker, Settings, Worker
 from harness.debezium import KafkaWorker, failures, jars
-from harness.servers import becomes, until
-
+from harness.waiting import becomes, until
 from tables.lake import Catalog, duckdb_at, table
 
 # The worker with the default buffer.bytes, the index and the upkeep stays below this.

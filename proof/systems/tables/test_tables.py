@@ -12,13 +12,15 @@ import unittest
 import uuid
 from decimal import Decimal
 from functools import cache
+from pathlib import Path
 
 import fastavro
-from harness import servers
-from harness.cluster import KLAMM
 from confluent_kafka import Producer
-from harness.servers import PORTS, S3, becomes, run, until
 
+from harness import launcher
+from harness.launcher import KLAMM, PORTS, run
+from harness.servers import S3
+from harness.waiting import becomes, until
 from tables.lake import Catalog, Dev, Spark, by_duckdb, by_pyiceberg, table
 
 QUICK_UPKEEP = ["-supkeep.interval.ms=1000", "-supkeep.orphan.age.ms=8000"]
@@ -66,7 +68,7 @@ def set_offset(topic, offset):
     run(KLAMM, "connect", "stop", f"table-{topic}", "--url", dev.connect)
     entry = {"partition": {"kafka_topic": topic, "kafka_partition": 0}, "offset": {"kafka_offset": offset}}
     url, body = f"{dev.connect}/connectors/table-{topic}/offsets", json.dumps({"offsets": [entry]})
-    until(lambda: servers.http("PATCH", url, body), lambda it: it[0] == 200, 30)
+    until(lambda: launcher.http("PATCH", url, body), lambda it: it[0] == 200, 30)
     run(KLAMM, "connect", "resume", f"table-{topic}", "--url", dev.connect)
 
 
@@ -127,8 +129,8 @@ TYPES = {
 def send_avro(topic, types, ids):
     fields = [{"name": name, "type": ["null", of], "default": None} for name, (of, _) in types.items()]
     schema = {"type": "record", "name": "row", "fields": [{"name": "id", "type": "long"}, *fields]}
-    servers.http("PUT", f"{dev.registry}/config", '{"compatibility": "NONE"}')
-    answer = servers.http(
+    launcher.http("PUT", f"{dev.registry}/config", '{"compatibility": "NONE"}')
+    answer = launcher.http(
         "POST", f"{dev.registry}/subjects/{topic}-value/versions", json.dumps({"schema": json.dumps(schema)})
     )
     r, rows = random.Random(ids[0]), []
@@ -153,7 +155,7 @@ class Proxy(http.server.BaseHTTPRequestHandler):
         elif self.headers.get("Authorization") != "Bearer good":
             answer = (401, "{}")
         else:
-            answer = servers.http(self.command, catalog.url + self.path, body)
+            answer = launcher.http(self.command, catalog.url + self.path, body)
         Proxy.commits += "add-snapshot" in body
         if "add-snapshot" in body and Proxy.commits % 2:
             answer = (504, "")
@@ -174,7 +176,7 @@ class Vending(Proxy):
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
         answer = (403, "{}")
         if "Authorization" in self.headers and self.headers["Authorization"].endswith(f"={self.signature(body)}"):
-            answer = servers.http(self.command, self.server.catalog.url + self.path, body.decode())
+            answer = launcher.http(self.command, self.server.catalog.url + self.path, body.decode())
         found = json.loads(answer[1])
         if "metadata" in found:
             vended = [{"prefix": "s3://test/lake", "config": self.server.catalog.properties}]
@@ -265,11 +267,11 @@ class Tables(unittest.TestCase):
         becomes(lambda: (status("users")["rows"], status("users")["warnings"]), (len(rows), []), 30)
         location = table(catalog.url, "users")
         stem = f"{catalog.folder}/w/default/users/data/0-1-"
-        own, foreign = (servers.Path(f"{stem}{it}.parquet") for it in [location.metadata.table_uuid, "other"])
+        own, foreign = (Path(f"{stem}{it}.parquet") for it in [location.metadata.table_uuid, "other"])
         own.touch()
         foreign.touch()
         becomes(
-            lambda: (own.exists(), foreign.exists(), servers.Path(first.manifest_list[7:]).exists()),
+            lambda: (own.exists(), foreign.exists(), Path(first.manifest_list[7:]).exists()),
             (False, True, False),
             40,
         )
@@ -354,7 +356,7 @@ class Tables(unittest.TestCase):
         dev.create_table("gap")
         has_ids(dev.url, "gap", [0])
         run(KLAMM, "connect", "stop", "table-gap", "--url", dev.connect)
-        becomes(lambda: json.loads(servers.http("GET", f"{dev.connect}/connectors/table-gap/status")[1])["tasks"], [])
+        becomes(lambda: json.loads(launcher.http("GET", f"{dev.connect}/connectors/table-gap/status")[1])["tasks"], [])
         dev.produce("gap", 'k|{"id": 1}', 'k|{"id": 2}')
         dev.tool("topic", "delete-records", "gap", "--before=2", "--execute", "--yes")
         run(KLAMM, "connect", "resume", "table-gap", "--url", dev.connect)
@@ -393,7 +395,7 @@ class Tables(unittest.TestCase):
         properties = {name: {"type": it} for name, it in types.items()}
         properties["tags"] = {"type": "array", "items": {"type": "string"}}
         schema = {"schemaType": "JSON", "schema": json.dumps({"type": "object", "properties": properties})}
-        answer = servers.http("POST", f"{dev.registry}/subjects/described-value/versions", json.dumps(schema))
+        answer = launcher.http("POST", f"{dev.registry}/subjects/described-value/versions", json.dumps(schema))
         head = b"\0" + json.loads(answer[1])["id"].to_bytes(4)
         rows = [{"id": 2**63 - 1, "price": 0.1, "paid": True, "note": None, "tags": ["a"]}]
         rows.append({"id": 4, "price": 2.0, "paid": None, "note": "ä", "tags": []})
@@ -433,7 +435,7 @@ class Tables(unittest.TestCase):
     def test_protobuf_keeps_microseconds_and_dev_goes_on_after_a_kill(self):
         text = 'syntax = "proto3"; import "google/protobuf/timestamp.proto";'
         schema = {"schemaType": "PROTOBUF", "schema": text + "message M { google.protobuf.Timestamp at = 1; }"}
-        answer = servers.http("POST", f"{dev.registry}/subjects/proto-value/versions", json.dumps(schema))
+        answer = launcher.http("POST", f"{dev.registry}/subjects/proto-value/versions", json.dumps(schema))
         # One second and 1,000 nanoseconds.
         record = b"\0" + json.loads(answer[1])["id"].to_bytes(4) + bytes([0, 10, 5, 8, 1, 16, 0xE8, 7])
         row = {"at": EPOCH + dt.timedelta(seconds=1, microseconds=1)}

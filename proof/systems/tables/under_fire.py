@@ -12,8 +12,9 @@ import threading
 import time
 
 from harness.cluster import Broker, Worker, capture
-from harness.servers import S3, Postgres, Server, becomes
-
+from harness.launcher import Server
+from harness.servers import S3, Postgres
+from harness.waiting import becomes
 from tables.lake import Catalog, by_pyiceberg
 
 parser = argparse.ArgumentParser(description=__doc__)

@@ -1,9 +1,9 @@
 """Hands a mirror from MirrorMaker 2 to Klamm and back while its topics grow.
 
-usage: hand_over.py KLAMM JARS SOURCE TARGET [exactly-once]
+usage: python3 -m takeovers.hand_over JARS [exactly-once]
 
-JARS is a folder with Kafka's connect-mirror and its dependencies. SOURCE and TARGET are the addresses of two
-clusters for tests; the run leaves its topics there. Each stage adds a topic, which the next stages have to continue.
+JARS is a folder with Kafka's connect-mirror and its dependencies.
+Each stage adds a topic, which the next stages have to continue.
 """
 
 import json
@@ -14,6 +14,10 @@ import threading
 import time
 from collections.abc import Callable
 from pathlib import Path
+
+from harness.cluster import Broker
+from harness.launcher import KLAMM, Process
+from harness.waiting import until
 
 PATIENCE_SECONDS = 600
 FACTORS = (
@@ -31,12 +35,12 @@ class Mirror:
     """The nodes of one flow, and a producer for each of its topics."""
 
     def __init__(self, arguments: list[str], folder: Path) -> None:
-        self.klamm, self.jars, self.source, self.target = arguments[:4]
-        self.is_exactly_once = arguments[4:] == ["exactly-once"]
+        self.jars, self.source, self.target = Path(arguments[0]).resolve(), Broker().address, Broker().address
+        self.is_exactly_once = arguments[1:] == ["exactly-once"]
         self.alias = f"A{int(time.time())}"
         self.file = folder / "mm2.properties"
         self.file.write_text("\n".join(self.settings()))
-        self.nodes: dict[str, subprocess.Popen[bytes]] = {}
+        self.nodes: dict[str, Process] = {}
         self.topics: list[str] = []
         self.read_by_group = 0
         self.is_over = threading.Event()
@@ -57,29 +61,34 @@ class Mirror:
     def start(self, kind: str) -> None:
         java = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", f"{self.jars}/*"]
         java += ["org.apache.kafka.connect.mirror.MirrorMaker"]
-        self.nodes[kind] = subprocess.Popen([*(java if kind == "kafka" else [self.klamm, "mirror", "-c"]), self.file])
+        command = java if kind == "kafka" else [KLAMM, "mirror", "-c"]
+        self.nodes[kind] = Process(self.file.with_name(f"{kind}.log"), [*command, self.file])
 
     def stop(self, kind: str) -> None:
         self.nodes[kind].terminate()
         self.nodes.pop(kind).wait()
 
     def run(self, line: str) -> str:
-        return subprocess.run([self.klamm, *line.split()], capture_output=True, text=True, check=False).stdout
+        return subprocess.run([KLAMM, *line.split()], capture_output=True, text=True, check=False).stdout
 
     def read(self, cluster: str, topic: str, more: str = "") -> list[str]:
         line = f"consume {topic} -b {cluster} --from-beginning --until-end --property isolation.level=read_committed"
         return self.run(f"{line} {more}").splitlines()
 
     def wait(self, subject: str, is_done: Callable[[], object]) -> None:
-        deadline = time.monotonic() + PATIENCE_SECONDS
-        while not is_done():
-            if time.monotonic() > deadline or any(node.poll() is not None for node in self.nodes.values()):
-                raise SystemExit(f"FAILED: {subject}\n{self.run(f'mirror status -c {self.file}')}")
-            time.sleep(2)
+        def look() -> object:
+            for node in self.nodes.values():
+                assert node.poll() is None, f"a node ended before {subject}:\n{node.log()[-4000:]}"
+            return is_done()
+
+        try:
+            until(look, seconds=PATIENCE_SECONDS, what=subject, pause=2)
+        except AssertionError as error:
+            raise SystemExit(f"FAILED: {error}\n{self.run(f'mirror status -c {self.file}')}") from None
 
     def produce(self, topic: str) -> None:
         with subprocess.Popen(
-            [self.klamm, "produce", topic, "-b", self.source], stdin=subprocess.PIPE, text=True
+            [KLAMM, "produce", topic, "-b", self.source], stdin=subprocess.PIPE, text=True
         ) as producer:
             count = 0
             while not self.is_over.wait(0.25):
@@ -148,7 +157,7 @@ def hand_over(mirror: Mirror) -> None:
 
 
 def main() -> None:
-    if len(sys.argv) < 5 or sys.argv[5:] not in ([], ["exactly-once"]):
+    if len(sys.argv) < 2 or sys.argv[2:] not in ([], ["exactly-once"]):
         raise SystemExit(__doc__)
     with tempfile.TemporaryDirectory() as folder:
         mirror = Mirror(sys.argv[1:], Path(folder))
@@ -157,7 +166,7 @@ def main() -> None:
         finally:
             mirror.is_over.set()
             for node in mirror.nodes.values():
-                node.kill()
+                node.end()
 
 
 if __name__ == "__main__":

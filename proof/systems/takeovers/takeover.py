@@ -1,6 +1,6 @@
 """Hands a Connect cluster from Kafka's workers to Klamm's and back while its sources grow.
 
-usage: takeover.py KLAMM JARS
+usage: python3 -m takeovers.takeover JARS
 
 JARS is a folder with Kafka's connect-runtime and connect-file and their dependencies. Two exactly-once file sources
 feed a file sink. The topic must end up with every line once and in order, and the sink's file with every line.
@@ -11,42 +11,41 @@ import signal
 import subprocess
 import sys
 import tempfile
-import time
-import urllib.request
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+from harness import launcher
+from harness.launcher import KLAMM, Process
+from harness.waiting import until
+
 SOURCES = ("a", "b")
 STRINGS = "org.apache.kafka.connect.storage.StringConverter"
 PATIENCE_SECONDS = 240
-# Every second port, because the broker's controller takes the one behind its own.
-ADDRESSES = (f"127.0.0.1:{port}" for port in range(26100, 26200, 2))
-HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
 def call(worker: str, method: str, path: str, body: object = None) -> Any:
-    data = None if body is None else json.dumps(body).encode()
-    request = urllib.request.Request(f"http://{worker}{path}", data, {"Content-Type": "application/json"}, method=method)
-    with HTTP.open(request, timeout=100) as response:
-        return json.loads(response.read() or "true")
+    status, answer = launcher.http(method, f"http://{worker}{path}", "" if body is None else json.dumps(body))
+    if status >= 400:
+        raise OSError(f"{status}: {answer}")
+    return json.loads(answer or "true")
 
 
 class Cluster:
     """A Klamm broker, and workers of either kind by their addresses."""
 
-    def __init__(self, klamm: str, jars: str, folder: Path) -> None:
-        self.klamm, self.jars, self.folder = klamm, jars, folder
+    def __init__(self, jars: str, folder: Path) -> None:
+        self.jars, self.folder = jars, folder
         self.lines = 0
-        self.address = next(ADDRESSES)
+        self.address = launcher.address()
         self.broker = self.start_broker()
-        self.workers: dict[str, subprocess.Popen[bytes]] = {}
+        self.workers: dict[str, Process] = {}
 
-    def start_broker(self) -> subprocess.Popen[bytes]:
-        return subprocess.Popen([self.klamm, "start", "--listen", self.address, "--data", self.folder / "data"])
+    def start_broker(self) -> Process:
+        return Process(self.folder / "broker.log", [KLAMM, "start", "--listen", self.address, "--data", "data"])
 
     def start_worker(self, kind: str) -> str:
-        address = next(ADDRESSES)
+        address = launcher.address()
         settings = [f"bootstrap.servers={self.address}", f"listeners=http://{address}", "group.id=takeover"]
         settings += [f"key.converter={STRINGS}", f"value.converter={STRINGS}", "plugin.discovery=service_load"]
         settings += ["exactly.once.source.support=enabled", "scheduled.rebalance.max.delay.ms=0"]
@@ -58,9 +57,9 @@ class Cluster:
         java = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", f"{self.jars}/*"]
         command = {
             "kafka": [*java, "org.apache.kafka.connect.cli.ConnectDistributed"],
-            "klamm": [self.klamm, "connect", "--config"],
+            "klamm": [KLAMM, "connect", "--config"],
         }[kind]
-        self.workers[address] = subprocess.Popen([*command, properties])
+        self.workers[address] = Process(properties.with_suffix(".log"), [*command, properties])
         self.wait(f"a {kind} worker is healthy", lambda: call(address, "GET", "/health"))
         return address
 
@@ -70,19 +69,17 @@ class Cluster:
 
     def wait(self, what: str, is_done: Callable[[], object]) -> None:
         """Appends a line to each source at every look, so that no hand-over happens at rest."""
-        deadline, last = time.monotonic() + PATIENCE_SECONDS, None
-        while time.monotonic() < deadline and all(worker.poll() is None for worker in self.workers.values()):
+
+        def look() -> object:
+            for worker in self.workers.values():
+                assert worker.poll() is None, f"a worker ended before {what}:\n{worker.log()[-4000:]}"
             for name in SOURCES:
                 with (self.folder / name).open("a") as source:
                     source.write(f"{name}{self.lines}\n")
             self.lines += 1
-            try:
-                if is_done():
-                    return
-            except OSError as error:
-                last = error
-            time.sleep(0.5)
-        raise SystemExit(f"FAILED: {what} (last error: {last})")
+            return is_done()
+
+        until(look, seconds=PATIENCE_SECONDS, what=what, pause=0.5)
 
     def send(self, worker: str, method: str, path: str, body: object = None) -> None:
         self.wait(f"{method} {path}", lambda: call(worker, method, path, body))
@@ -110,7 +107,7 @@ class Cluster:
         count, out = self.lines + 1, self.folder / "out"
         wanted = {f"{name}{line}" for name in SOURCES for line in range(count)}
         self.wait(f"{stage}: the sink has every line", lambda: wanted <= set(out.read_text().split()))
-        consume = [self.klamm, "consume", "lines", "-b", self.address, "--from-beginning", "--until-end"]
+        consume = [KLAMM, "consume", "lines", "-b", self.address, "--from-beginning", "--until-end"]
         topic = subprocess.check_output([*consume, "--property", "isolation.level=read_committed"], text=True)
         for text in [topic] if sink_may_repeat else [topic, out.read_text()]:
             for name in SOURCES:
@@ -166,22 +163,20 @@ def break_things(cluster: Cluster) -> None:
 
 
 def metrics(worker: str) -> str:
-    with HTTP.open(f"http://{worker}/metrics") as response:
-        return str(response.read().decode())
+    return launcher.http("GET", f"http://{worker}/metrics")[1]
 
 
 def main() -> None:
-    if len(sys.argv) != 3:
+    if len(sys.argv) != 2:
         raise SystemExit(__doc__)
     with tempfile.TemporaryDirectory() as folder:
-        cluster = Cluster(sys.argv[1], sys.argv[2], Path(folder))
+        cluster = Cluster(str(Path(sys.argv[1]).resolve()), Path(folder))
         try:
             hand_over(cluster)
             break_things(cluster)
         finally:
             for process in [*cluster.workers.values(), cluster.broker]:
-                process.kill()
-                process.wait()
+                process.end()
 
 
 if __name__ == "__main__":

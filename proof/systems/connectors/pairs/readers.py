@@ -15,7 +15,9 @@ import duckdb
 import fastavro
 from bson import Binary, CodecOptions, DatetimeConversion, DatetimeMS, Decimal128
 from pymongo import MongoClient
-from harness.servers import PASSWORD, http, run
+
+from harness.launcher import http, run
+from harness.servers import PASSWORD
 
 from .values import DAY, Micros
 

@@ -10,9 +10,10 @@ import sys
 from types import SimpleNamespace
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, TopicPartition
-from harness.debezium import KafkaWorker, capture, failures, jars
 from expectations import expect, fail, reconnecting, skip
-from harness.servers import Postgres, program
+from harness.debezium import KafkaWorker, capture, failures, jars
+from harness.launcher import program
+from harness.servers import Postgres
 
 ROWS = 100
 SECONDS_MAX = 120

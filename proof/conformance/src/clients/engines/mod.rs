@@ -6,8 +6,6 @@
 use std::fs;
 use std::process::Command;
 
-use klamm_peers::launcher::free_ports_from;
-
 use super::python;
 use crate::check::{Check, Fault, Needs, Verdict, expect};
 use crate::peers::{Engine, QUICK_JVM};
@@ -118,7 +116,9 @@ const SYSTEMS: &[(&str, &str)] = from_systems!(
     "cluster.py",
     "databases.py",
     "debezium.py",
+    "launcher.py",
     "servers.py",
+    "waiting.py",
     "maven/plugin.xml",
     "maven/worker.xml"
 );
@@ -131,9 +131,7 @@ fn debezium(stage: &Stage<'_>) -> Verdict {
     stage.admin("TopicCommand", &format!("--create --topic {prefix}.public.stock --partitions 1"))?;
     let mut script =
         python::script(stage, "capture.py", include_str!("capture.py"), &[stage.bootstrap, &prefix])?;
-    script.env("PEERS_HOME", klamm_peers::folder()).env("FIRST_PORT", free_ports_from(&[0, 1])?.to_string());
-    // cluster.py looks for a binary of Klamm when it is imported. This check never runs that binary.
-    script.env("KLAMM", "false");
+    script.env("KLAMM_PEERS", klamm_peers::folder());
     stage.report(python::finish(stage, "capture.py", &mut script)?.trim())
 }
 
