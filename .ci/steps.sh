@@ -9,20 +9,68 @@ if [[ -z ${CARGO_TARGET_DIR:-} && -d $cache/klamm-target ]]; then
   CARGO_TARGET_DIR=$cache/klamm-target
 fi
 CARGO_TARGET_DIR=$(realpath -m "${CARGO_TARGET_DIR:-target}")
-export CARGO_TARGET_DIR PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=$PWD/proof/systems
 tools=$CARGO_TARGET_DIR/tools
-PATH=$PATH:/usr/sbin:$tools/minio/bin
+export CARGO_TARGET_DIR PYTHONPYCACHEPREFIX=$tools/pycache PYTHONPATH=$PWD/proof/systems
+PATH=$PATH:/usr/sbin:$tools/minio/bin:$tools/go/bin:$tools/npm/bin
 # A server compiles each commit once, so it gains nothing from incremental builds.
 [[ -z ${CI:-} ]] || export CARGO_INCREMENTAL=0
 
-# step COMMAND..: runs it, and prints its seconds.
-step() {
-  local began=$SECONDS status=0
+# step COMMAND..: runs it in a subshell, and prints its seconds. A function must return its own failures, because
+# `set -e` has no effect inside a step.
+step() (
+  local began=$SECONDS status=0 verdict='' stat=()
   printf '\n== %s\n' "$*"
   "$@" || status=$?
-  printf '== %d s%s: %s\n' $((SECONDS - began)) "$( ((status == 0)) || echo ", FAILED with $status")" "$*"
+  ((status == 0)) || verdict=", FAILED with $status"
+  printf '== %d s%s: %s\n' $((SECONDS - began)) "$verdict" "$*"
+  if [[ -n $step_list ]]; then
+    # The 16th and 17th fields have the hundredths of seconds that ended children have computed.
+    read -ra stat <"/proc/$BASHPID/stat"
+    printf '%5d %7d %5d  %s%s\n' "$began" $((SECONDS - began)) $(((stat[15] + stat[16]) / 100)) \
+      "${*//"$CARGO_TARGET_DIR"\//}" "$verdict" >>"$step_list"
+  fi
+  return $status
+)
+
+# Makes the script end with a table of its steps, also after a failure.
+step_list=
+list_steps_at_exit() {
+  step_list=$(mktemp)
+  trap finish EXIT
+}
+
+finish() {
+  local status=$? job
+  for job in "${!beside[@]}"; do
+    kill -- "-$job" 2>/dev/null || true
+    cat "${beside[$job]}"
+    rm "${beside[$job]}"
+  done
+  [[ -n $step_list ]] || return 0
+  printf '\nstart seconds   CPU  step\n'
+  sort -sn "$step_list"
+  rm "$step_list"
+  if ((status == 0)); then echo "passed in $SECONDS s"; else echo "FAILED after $SECONDS s"; fi
+}
+
+# some_tests COMMAND..: fails unless a Rust test has passed, because a filter that matches no test is green.
+some_tests() {
+  local output status=0
+  output=$(mktemp)
+  "$@" | tee "$output" || status=$?
+  if ((status == 0)) && ! grep -q '^test result: ok\. [1-9]' "$output"; then
+    echo 'no test has run' >&2
+    status=1
+  fi
+  rm "$output"
   return $status
 }
+
+# may_mount COMMAND..: runs it with the right to mount. A user other than root gets that in a namespace.
+may_mount() { if ((EUID == 0)); then "$@"; else unshare --map-root-user --mount "$@"; fi; }
+
+# For a job that computes and never waits: it gets the processor time that the others leave.
+yield_processors() { renice -n 10 -p $BASHPID >/dev/null; }
 
 # beside FUNCTION: runs it in the background. `join_all` prints its output in one piece, and fails if it did.
 declare -A beside=()
@@ -34,7 +82,7 @@ beside() {
   "$1" >"$log" 2>&1 </dev/null &
   set +m
   beside[$!]=$log
-  trap 'for job in "${!beside[@]}"; do kill -- "-$job" 2>/dev/null || true; cat "${beside[$job]}"; rm "${beside[$job]}"; done' EXIT
+  trap finish EXIT
 }
 
 join_all() {
@@ -68,18 +116,35 @@ debian() {
   return 1
 }
 
-install_minio() {
-  command -v minio >/dev/null ||
-    timeout 300 micromamba create -y -p "$tools/minio" -c conda-forge minio-server >/dev/null 2>&1 ||
-    { echo 'minio cannot be installed' >&2 && return 1; }
+# debian_for PROGRAM:PACKAGE..: installs the package of each program that is not on the PATH.
+debian_for() {
+  local pair packages=()
+  for pair; do
+    command -v "${pair%:*}" >/dev/null || packages+=("${pair#*:}")
+  done
+  debian "${packages[@]}"
+}
+
+# conda_for PROGRAM:PACKAGE..: the same from conda-forge, into a folder that is named after the program.
+conda_for() {
+  local pair
+  for pair; do
+    command -v "${pair%:*}" >/dev/null ||
+      timeout 600 micromamba create -q -y -p "$tools/${pair%:*}" -c conda-forge "${pair#*:}" >/dev/null ||
+      { echo "${pair%:*} is missing, and micromamba cannot install ${pair#*:}" >&2 && return 1; }
+  done
 }
 
 # python_with NAME REQUIREMENTS: puts an environment with these packages first on the PATH.
 python_with() {
   if ! cmp -s "$2" "$tools/$1/requirements.txt"; then
-    python3 -m venv --clear "$tools/$1"
-    "$tools/$1/bin/pip" install --quiet --disable-pip-version-check -r "$2"
+    python3 -m venv --clear "$tools/$1" || return
+    # Python compiles the few modules that are imported, at their first use.
+    "$tools/$1/bin/pip" install --quiet --disable-pip-version-check --no-compile -r "$2" || return
     cp "$2" "$tools/$1/requirements.txt"
   fi
   PATH=$tools/$1/bin:$PATH
 }
+
+# The one environment of the tests in proof/systems.
+system_python() { python_with systems proof/systems/requirements.txt; }
