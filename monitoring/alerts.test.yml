@@ -114,3 +114,24 @@ tests:
     promql_expr_test:
       - {eval_time: 30m, expr: ALERTS, exp_samples: []}
       - {eval_time: 90m, expr: 'count(ALERTS{alertname="KlammGroupFallsBehind", alertstate="firing"})', exp_samples: [{labels: '{}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_connect_connector_task_status{status="failed"}', values: _x31 1x90}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - {eval_time: 90m, expr: 'count(ALERTS{alertname="KlammConnectTaskFailed", alertstate="firing"})', exp_samples: [{labels: '{}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_connect_source_task_gaps', values: 0x30 1x90}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - {eval_time: 90m, expr: 'count(ALERTS{alertname="KlammCaptureGap", alertstate="firing"})', exp_samples: [{labels: '{}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_connect_source_task_lag_seconds', values: 5x30 5+60x90}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - {eval_time: 90m, expr: 'count(ALERTS{alertname="KlammCaptureFallsBehind", alertstate="firing"})', exp_samples: [{labels: '{}', value: 1}]}

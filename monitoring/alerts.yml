@@ -132,3 +132,26 @@ groups:
         annotations:
           summary: "Group {{ $labels.consumergroup }} is more than 15 minutes behind on {{ $labels.topic }}"
           description: Start or add consumers, or delete the group if it is no longer used.
+
+      - alert: KlammConnectTaskFailed
+        expr: max_over_time(kafka_connect_connector_task_status{status="failed"}[2m]) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Task {{ $labels.task }} of the connector {{ $labels.connector }} has halted or keeps failing"
+          description: Run klamm connect describe.
+
+      - alert: KlammCaptureGap
+        expr: kafka_connect_source_task_gaps > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The topics of the connector {{ $labels.connector }} lack changes of its database"
+          description: Run klamm connect describe.
+
+      - alert: KlammCaptureFallsBehind
+        expr: kafka_connect_source_task_lag_seconds > 900
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The connector {{ $labels.connector }} is more than 15 minutes behind its database"
+          description: Run klamm connect describe.

@@ -14,4 +14,5 @@ pub use crate::record::RawRecord;
 pub use crate::sink::context::{DeadLetterSink, Question, Wishes};
 pub use crate::source::batch::unpack;
 pub use crate::source::context::Boundary;
+pub use crate::source::gauges::SourceGauges;
 pub use crate::source::headers::CommonHeaders;

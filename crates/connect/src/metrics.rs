@@ -8,6 +8,8 @@ use klamm_http::exposition::Kind;
 use parking_lot::Mutex;
 
 use crate::job::Job;
+use crate::time::now_ms;
+use crate::unstable::SourceGauges;
 use crate::{MetricSource, Samples};
 
 macro_rules! counters {
@@ -45,6 +47,7 @@ pub(crate) struct Counters {
     values: [AtomicUsize; COUNTERS.len()],
     /// The metrics that the task keeps itself.
     pub(crate) own: Mutex<Option<Arc<dyn MetricSource>>>,
+    pub(crate) source: SourceGauges,
 }
 
 impl Counters {
@@ -70,6 +73,14 @@ impl Counters {
     pub(crate) fn collect(&self, labels: &[(&str, &str)], samples: &mut Samples) {
         for (counter, kind, name, help) in COUNTERS {
             samples.family(&format!("kafka_connect_{name}"), *kind, help).sample(labels, &self.get(*counter));
+        }
+        if let Some(gaps) = self.source.gaps() {
+            let help = "Stopped tables, and places where the topics lack changes that nobody has accepted.";
+            samples.gauge("kafka_connect_source_task_gaps", help, labels, gaps as f64);
+        }
+        if let Some(lag_ms) = self.source.lag_ms(now_ms()) {
+            let help = "The time since the moment up to which the task has read its database.";
+            samples.gauge("kafka_connect_source_task_lag_seconds", help, labels, lag_ms as f64 / 1000.0);
         }
         self.own.lock().iter().for_each(|source| source.collect(samples));
     }

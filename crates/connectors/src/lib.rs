@@ -81,13 +81,15 @@ pub fn plugins() -> Plugins {
         Plugin::writer::<sql::JdbcSink>("io.confluent.connect.jdbc.JdbcSinkConnector")
             .strict(confluent::JDBC_SINK),
         #[cfg(feature = "mysql")]
-        Plugin::reader::<mysql::Source<false>>("mysql-source").strict(&mysql::RULES),
+        Plugin::reader::<mysql::Source<mysql::Own>>("mysql-source").strict(&mysql::RULES),
         #[cfg(feature = "mysql")]
-        Plugin::reader::<mysql::Source<false>>("io.debezium.connector.mysql.MySqlConnector")
+        Plugin::reader::<mysql::Source<mysql::DebeziumMySql>>("io.debezium.connector.mysql.MySqlConnector")
             .strict(&mysql::RULES),
         #[cfg(feature = "mysql")]
-        Plugin::reader::<mysql::Source<true>>("io.debezium.connector.mariadb.MariaDbConnector")
-            .strict(&mysql::RULES),
+        Plugin::reader::<mysql::Source<mysql::DebeziumMariaDb>>(
+            "io.debezium.connector.mariadb.MariaDbConnector",
+        )
+        .strict(&mysql::RULES),
         #[cfg(feature = "objects")]
         Plugin::sink::<objects::ObjectSink>("object-sink").strict(originals::OBJECT_SINK).alias("s3-sink"),
         #[cfg(feature = "objects")]

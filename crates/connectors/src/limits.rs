@@ -67,3 +67,16 @@ pub(crate) const PREPARED_BYTES_MAX: usize = 64 << 10;
 pub(crate) const DROPPED_TABLES_MAX: usize = 1000;
 /// The rows of one chunk of a snapshot beside the stream.
 pub(crate) const CHUNK_ROWS_MAX: usize = 100_000;
+/// The time that the query of a chunk waits for a lock. The stream of all tables rests meanwhile.
+pub(crate) const CHUNK_LOCK_TIMEOUT: Duration = Duration::from_secs(1);
+/// The pause after the database has refused the query of a chunk.
+pub(crate) const CHUNK_RETRY_PAUSE: Duration = Duration::from_secs(5);
+/// The gaps that are stored one by one, and those of them that the status shows.
+pub(crate) const GAPS_MAX: usize = 200;
+pub(crate) const GAPS_SHOWN_MAX: usize = 20;
+/// The binlog that is read ahead to check a definition. A stream that is further behind checks it later.
+pub(crate) const READ_AHEAD_BYTES_MAX: u64 = 64 << 20;
+/// The bytes of the binlog that a transaction may hold back for each record that it may hold back.
+pub(crate) const HELD_BYTES_PER_RECORD: usize = 4 << 10;
+/// MongoDB's events of collections that are left out, after which the stream is opened again without them.
+pub(crate) const MONGODB_UNWANTED_BYTES_MAX: usize = 1 << 20;

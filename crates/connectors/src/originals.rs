@@ -117,12 +117,6 @@ pub(crate) static DEBEZIUM_POSTGRES: std::sync::LazyLock<Vec<NameRule>> = std::s
         NameRule::ignored(&["offset.mismatch.strategy"], Misleads, "a slot that is ahead halts the task")
             .unless_is(&["no_validation", "trust_offset"]),
         NameRule::ignored(&["xmin.fetch.interval.ms"], Misleads, "source.xmin is null").unless_is(&["0"]),
-        NameRule::ignored(
-            &["event.processing.failure.handling.mode"],
-            Misleads,
-            "a table stops, and skips no event",
-        )
-        .unless_is(&["fail"]),
         // These tune Debezium's sessions, or belong to its other connectors and have no effect in it either.
         NameRule::accepted(&[
             "slot.max.retries",
@@ -338,7 +332,7 @@ pub(crate) const MYSQL_SOURCE: &[NameRule] = &[
         "connect.timeout.ms",
         "connect.keep.alive*",
         "use.nongraceful.disconnect",
-        "binlog.buffer.size",
+        "converters",
         "binlog.net.*",
         "min.row.count.to.stream.results",
         "gtid.source.filter.dml.events",
@@ -347,13 +341,9 @@ pub(crate) const MYSQL_SOURCE: &[NameRule] = &[
         "include.unknown.datatypes",
     ]),
     NameRule::ignored(
-        &[
-            "event.deserialization.failure.handling.mode",
-            "event.processing.failure.handling.mode",
-            "inconsistent.schema.handling.mode",
-        ],
+        &["event.deserialization.failure.handling.mode", "inconsistent.schema.handling.mode"],
         klamm_connect_api::config::Harm::Unknown,
-        "a row that cannot be read stops its table, and the status says so",
+        "event.processing.failure.handling.mode decides about all rows that cannot be read",
     )
     .unless_is(&["fail"]),
 ];

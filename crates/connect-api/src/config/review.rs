@@ -21,6 +21,9 @@ const WORKER_NAMES: &[&str] = &[
 ];
 /// Transforms mask and filter, so a misspelling of this name would publish what they hide.
 const TRANSFORMS: &str = "transforms";
+/// Debezium's list of aliases, each of which is the prefix of further settings. A connector that defines it checks
+/// those itself.
+const CONVERTERS: &str = "converters";
 
 /// How bad it is to ignore a setting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -96,6 +99,11 @@ pub struct Remark {
 /// `defined` has the settings of the connector and those that Connect defines for it.
 pub(crate) fn review(defined: &ConfigDef, rules: &[NameRule], settings: &Settings) -> Vec<Remark> {
     let rule_for = |name: &str| rules.iter().find(|rule| covers(rule.names, name));
+    let is_of_converter = |name: &str| {
+        let aliases = settings.get(CONVERTERS).filter(|_| defined.setting(CONVERTERS).is_some());
+        let alias = name.split_once('.').map(|(alias, _)| alias);
+        aliases.is_some_and(|aliases| aliases.split(',').any(|listed| Some(listed.trim()) == alias))
+    };
     let remark = |(name, value): (&String, &String)| {
         let (harm, message) = match rule_for(name) {
             Some(rule) if rule.accepts(value.trim(), settings) => return None,
@@ -103,6 +111,7 @@ pub(crate) fn review(defined: &ConfigDef, rules: &[NameRule], settings: &Setting
                 (rule.harm, format!("this connector does not obey {name} as it is set; {}", rule.advice))
             }
             None if defined.setting(name).is_some() || covers(WORKER_NAMES, name) => return None,
+            None if is_of_converter(name) => return None,
             None => match resembled(name, defined, rules) {
                 None => (Harm::Unknown, format!("{name} is no setting of this connector and has no effect")),
                 Some(meant) => {

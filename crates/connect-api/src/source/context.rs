@@ -6,6 +6,7 @@ use std::sync::Arc;
 use futures_util::future::{BoxFuture, try_join_all};
 use parking_lot::Mutex;
 
+use super::gauges::SourceGauges;
 use super::headers::CommonHeaders;
 use crate::connector_events::ConnectorEvents;
 use crate::data::Map;
@@ -90,6 +91,7 @@ pub struct SourceTaskContext {
     task: usize,
     warnings: Warnings,
     common_headers: CommonHeaders,
+    gauges: SourceGauges,
 }
 
 impl SourceTaskContext {
@@ -105,8 +107,19 @@ impl SourceTaskContext {
         offsets: OffsetReader,
         transactions: Option<TransactionContext>,
     ) -> Self {
-        let (warnings, common_headers) = Default::default();
-        Self { offsets, transactions, connector: connector.into(), task, warnings, common_headers }
+        let (warnings, common_headers, gauges) = Default::default();
+        Self { offsets, transactions, connector: connector.into(), task, warnings, common_headers, gauges }
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_gauges(self, gauges: SourceGauges) -> Self {
+        Self { gauges, ..self }
+    }
+
+    #[doc(hidden)]
+    pub fn gauges(&self) -> &SourceGauges {
+        &self.gauges
     }
 
     /// Where to go on in this part of the source; `None` if it was never read.

@@ -61,7 +61,8 @@ pub(super) async fn run(run: &mut Run, factory: &dyn SourceFactory, parts: TaskP
     let offsets = run.herder.source_offsets(&run.job.connector, &config).await?;
     let boundaries = TransactionContext::default();
     let offered = (transactions == Transactions::ByConnector).then(|| boundaries.clone());
-    let context = SourceTaskContext::new(&run.job.connector, run.task_number(), offsets.reader(), offered);
+    let context = SourceTaskContext::new(&run.job.connector, run.task_number(), offsets.reader(), offered)
+        .with_gauges(run.counters.source.clone());
     run.warnings = context.warnings().clone();
     let common_headers = context.common_headers().clone();
     let mut source = Source {

@@ -102,7 +102,7 @@ impl Common {
 }
 
 /// Counts the events of one transaction, for `provide.transaction.metadata`.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct TransactionCounts {
     total: i64,
     tables: Map,

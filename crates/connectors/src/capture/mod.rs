@@ -1,4 +1,4 @@
-//! The parts of change capture that are the same for every database: Debezium's settings and events.
+//! The parts of change capture that are the same for every database: settings, events and guards.
 //!
 //! A connector reads [`Common`] from its settings. For each version of a table it describes the [`Column`]s, with
 //! the schemas that [`Modes`] gives for numbers, times and bytes, and gets a [`Table`]. That turns rows of values
@@ -8,7 +8,9 @@
 //! A snapshot beside the stream is a job in the [`Backlog`], which a [`Signal`] may add. It is read in chunks, and
 //! each chunk waits in a [`Window`] until the stream has passed the moment at which it was read.
 //!
-//! [`Secrets`] keeps a renamed column hidden.
+//! The guards are here too, so that no database lacks one. [`Secrets`] keeps a renamed column hidden, [`Topics`] keeps
+//! two tables out of one topic, and [`Common::refuse`] halts at a change that cannot be carried. [`Coverage`] stores
+//! the gaps that remain, and knows the lag.
 //!
 //! Nothing here talks to a database.
 
@@ -16,6 +18,7 @@
 #![cfg_attr(not(feature = "all"), allow(unused_imports))]
 
 mod backlog;
+mod coverage;
 mod filter;
 mod masks;
 mod metadata;
@@ -29,9 +32,11 @@ mod settings;
 mod signal;
 pub(crate) mod stall;
 mod table;
+mod topics;
 mod window;
 
 pub(crate) use self::backlog::{Backlog, Job};
+pub(crate) use self::coverage::{ALL_TABLES, Coverage};
 pub(crate) use self::filter::{Filter, Patterns};
 pub(crate) use self::metadata::{Phase, TRANSACTION_BLOCK, TransactionCounts, source_schema, source_values};
 pub(crate) use self::modes::{DecimalMode, Modes, TimeMode, iso_clock, logical, zoned_timestamp};
@@ -42,6 +47,7 @@ pub(crate) use self::secrets::Secrets;
 pub(crate) use self::settings::{Common, choice, chosen};
 pub(crate) use self::signal::Signal;
 pub(crate) use self::table::{Change, Column, Op, Table};
+pub(crate) use self::topics::Topics;
 pub(crate) use self::window::Window;
 
 /// The name of a schema (in MySQL, of a database) and that of a table in it.

@@ -6,15 +6,16 @@ use std::time::Duration;
 use klamm_connect_api::config::{Config, ConfigDef, Setting};
 use klamm_connect_api::data::{Map, SchemaAndValue};
 use klamm_connect_api::unstable::MapModel;
-use klamm_connect_api::{Error, Header, SourceTaskContext};
+use klamm_connect_api::{Error, Header, SourceTaskContext, Warnings};
 
 use super::masks::Masks;
 use super::naming::Naming;
-use super::{Filter, Modes, Name, Op, Patterns, Style};
+use super::{Coverage, Filter, Modes, Name, Op, Patterns, Style};
 use crate::change::UNAVAILABLE;
 use crate::limits::CHUNK_ROWS_MAX;
 
 const OVERRIDES: &str = "snapshot.select.statement.overrides";
+const FAILURE_MODE: &str = "event.processing.failure.handling.mode";
 
 pub(crate) struct Common {
     pub(crate) style: Style,
@@ -32,6 +33,12 @@ pub(crate) struct Common {
     /// The statement to run at each heartbeat.
     pub(crate) heartbeat_statement: Option<String>,
     pub(crate) chunk_rows: usize,
+    pub(crate) coverage: Coverage,
+    pub(super) warnings: Warnings,
+    /// No setting of the connector keeps its converter from writing a column's default in place of null.
+    pub(super) may_replace_nulls: bool,
+    /// A change that cannot be carried stops only its table.
+    stops_tables: bool,
     /// The id and the tables of the snapshot that the settings ask for.
     pub(super) request: Option<(String, Patterns)>,
     pub(super) snapshots_new_tables: bool,
@@ -106,6 +113,10 @@ impl Common {
         let list = |name, default, doc| Setting::list(name).default(default).doc(doc);
         ConfigDef::new()
             .define(Setting::string("topic.prefix").non_empty().doc(prefix))
+            .and(Coverage::config())
+            .define(choice(FAILURE_MODE, &["fail", "warn", "skip", "ignore"]).doc(
+                "At a change that cannot be carried, fail halts the task. The others stop only its table.",
+            ))
             .and(Filter::config("table", &format!("{namespace}.TABLE")))
             .and(Filter::config("column", &format!("{namespace}.TABLE.COLUMN")))
             .define(list(
@@ -142,6 +153,9 @@ impl Common {
     pub(crate) fn new(config: &Config, connector: &'static str, style: Style) -> Result<Self, Error> {
         let prefix: String = config.get("topic.prefix")?;
         let text = |name| Ok::<_, Error>(config.get::<Option<String>>(name)?.filter(|it| !it.is_empty()));
+        let is_set = |name: &str, value: &str| {
+            config.settings().get(name).is_some_and(|given| given.trim().eq_ignore_ascii_case(value))
+        };
         let is_tolerant = match style {
             Style::Debezium => chosen(config, "event.converting.failure.handling.mode")? != "fail",
             Style::Released => false,
@@ -158,6 +172,11 @@ impl Common {
                 .filter(|interval| !interval.is_zero()),
             heartbeat_statement: text("heartbeat.action.query")?,
             chunk_rows: config.get::<usize>("incremental.snapshot.chunk.size")?.min(CHUNK_ROWS_MAX),
+            coverage: Coverage::new(config)?,
+            warnings: Warnings::default(),
+            may_replace_nulls: !is_set("value.converter.replace.null.with.default", "false")
+                && !is_set("value.converter.ignore.default.for.nullables", "true"),
+            stops_tables: chosen(config, FAILURE_MODE)? != "fail",
             request: request(config)?,
             snapshots_new_tables: chosen(config, "snapshot.new.tables")? == "parallel",
             naming: Naming::new(config)?,
@@ -175,6 +194,32 @@ impl Common {
             snapshot_statements: snapshot_statements(config)?,
             prefix,
         })
+    }
+
+    /// Ties the settings to a task: its status, its metrics and its stored gaps.
+    pub(crate) async fn attach(&mut self, context: &SourceTaskContext) -> Result<(), Error> {
+        self.warnings = context.warnings().clone();
+        self.coverage.load(context).await
+    }
+
+    /// Halts the task before a change that cannot be carried. `Ok` if the settings say to stop only the table.
+    pub(crate) fn refuse(&self, table: &str, reason: &str) -> Result<(), Error> {
+        if self.stops_tables {
+            return Ok(());
+        }
+        Err(Error::halt(format!(
+            "{table} cannot be captured: {reason}. The task has kept its position. If neither a setting nor a right \
+             fixes that, leave the table out with table.exclude.list, or set {FAILURE_MODE}=warn to stop only this table"
+        )))
+    }
+
+    /// Notes that a table was truncated while `skipped.operations` has `t`.
+    pub(crate) fn note_skipped_truncate(&self, table: &str, place: &str) {
+        self.coverage.open_gap(
+            table,
+            place,
+            "it was truncated, and skipped.operations leaves that event out",
+        );
     }
 
     /// Has the worker add Debezium's headers to all records but heartbeats, the marks of transactions, and those of

@@ -1,6 +1,7 @@
 //! One version of a captured table, and its changes as records in Debezium's envelope.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use klamm_connect_api::data::{Schema, SchemaAndValue, Struct, Value};
 use klamm_connect_api::{Error, Header, SourceRecord};
@@ -43,6 +44,9 @@ pub(crate) struct Table {
     value: Projection,
     /// By their places in `value`.
     masks: Vec<(usize, Mask)>,
+    /// The places in `value` where a converter may write a default in place of null.
+    defaults: Vec<usize>,
+    has_warned_of_default: AtomicBool,
     envelope: Schema,
 }
 
@@ -105,7 +109,13 @@ impl Table {
             }
         }
         let envelope = envelope(common.style, named("Envelope"), &value.schema, source);
-        Ok(Self { topic: topic.into(), key, value, masks, envelope })
+        let fields = value.schema.fields();
+        let has_default = |place: &usize| {
+            fields[*place].schema.is_optional() && fields[*place].schema.default_value().is_some()
+        };
+        let defaults = (0..fields.len()).filter(|_| common.may_replace_nulls).filter(has_default).collect();
+        let has_warned_of_default = AtomicBool::new(false);
+        Ok(Self { topic: topic.into(), key, value, masks, defaults, has_warned_of_default, envelope })
     }
 
     /// Whether events have this column, in their key or their value.
@@ -181,7 +191,23 @@ impl Table {
         for (place, mask) in &self.masks {
             mask.apply(&mut row[*place], &common.placeholder);
         }
+        if let Some(place) = self.defaults.iter().find(|place| row[**place].is_null()) {
+            self.warn_of_default(common, *place);
+        }
         self.value.pack(row).into()
+    }
+
+    fn warn_of_default(&self, common: &Common, place: usize) {
+        if !self.has_warned_of_default.swap(true, Ordering::Relaxed) {
+            let message = format!(
+                "the field {} of {} is null and has a default, which converters write in its place; to keep nulls, set \
+                 value.converter.replace.null.with.default=false, or for a registry's converter \
+                 value.converter.ignore.default.for.nullables=true",
+                self.value.schema.fields()[place].name,
+                self.topic
+            );
+            common.warnings.set("defaults", &message);
+        }
     }
 
     fn event(&self, style: Style, op: Op, [before, after, source, transaction]: [Value; 4]) -> Struct {

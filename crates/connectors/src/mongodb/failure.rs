@@ -7,6 +7,7 @@ use super::connection::integer;
 
 pub(super) const UNAUTHORIZED: i64 = 13;
 pub(super) const NAMESPACE_EXISTS: i64 = 48;
+pub(super) const INVALID_OPTIONS: i64 = 72;
 pub(super) const WRITE_CONFLICT: i64 = 112;
 /// InvalidResumeToken, ChangeStreamFatalError and ChangeStreamHistoryLost.
 pub(super) const CANNOT_RESUME: [i64; 3] = [260, 280, 286];

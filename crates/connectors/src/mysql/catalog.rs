@@ -108,17 +108,16 @@ impl Catalog {
             Statement::CreateDatabase { name, if_missing: true, .. } if self.databases.contains_key(name) => {
             }
             Statement::CreateDatabase { name, charset, .. } | Statement::AlterDatabase { name, charset } => {
+                if dropped_database(statement).is_some() {
+                    self.drop_database(name);
+                }
                 match charset.as_deref() {
                     Some("default") => drop(self.databases.remove(name)),
                     Some(charset) => drop(self.databases.insert(name.clone(), charset.to_owned())),
                     None => {}
                 }
             }
-            Statement::DropDatabase(name) => {
-                self.databases.remove(name);
-                self.tables.retain(|table, _| table.0 != *name);
-                self.others.retain(|table, _| table.0 != *name);
-            }
+            Statement::DropDatabase(name) => self.drop_database(name),
             Statement::Unreadable => {
                 self.tables.values_mut().chain(self.others.values_mut()).for_each(|it| *it = None)
             }
@@ -126,6 +125,12 @@ impl Catalog {
         }
         self.follow_hidden(capture, statement)?;
         Ok(true)
+    }
+
+    fn drop_database(&mut self, name: &str) {
+        self.databases.remove(name);
+        self.tables.retain(|table, _| table.0 != name);
+        self.others.retain(|table, _| table.0 != name);
     }
 
     fn take(&mut self, name: &Name) -> Option<Definition> {
@@ -148,6 +153,14 @@ impl Catalog {
             self.others.insert(name, definition);
         }
         Ok(())
+    }
+}
+
+/// Returns the database whose tables a statement drops.
+pub(super) fn dropped_database(statement: &Statement) -> Option<&str> {
+    match statement {
+        Statement::DropDatabase(name) | Statement::CreateDatabase { name, replaces: true, .. } => Some(name),
+        _ => None,
     }
 }
 

@@ -34,7 +34,10 @@ impl Charset {
     pub(super) fn decode(&self, bytes: &[u8]) -> Option<String> {
         match self {
             Self::Table(table) if !table.has_ascii || !bytes.is_ascii() => table.decode(bytes),
-            Self::Utf8 | Self::Table(_) => std::str::from_utf8(bytes).ok().map(str::to_owned),
+            Self::Utf8 | Self::Table(_) => match std::str::from_utf8(bytes) {
+                Ok(text) => Some(text.to_owned()),
+                Err(_) => join_surrogates(bytes),
+            },
             Self::Utf16 { is_little } => {
                 let (units, []) = bytes.as_chunks() else { return None };
                 let read = if *is_little { u16::from_le_bytes } else { u16::from_be_bytes };
@@ -46,6 +49,32 @@ impl Charset {
             }
         }
     }
+}
+
+/// Reads UTF-8 in which a character is a pair of surrogates of three bytes each, as the servers accept it.
+fn join_surrogates(mut bytes: &[u8]) -> Option<String> {
+    let unit = |middle: u8, last: u8| 0xd000 | u16::from(middle & 0x3f) << 6 | u16::from(last & 0x3f);
+    let mut text = String::with_capacity(bytes.len());
+    while let Some(valid) = bytes.utf8_chunks().next().map(|chunk| chunk.valid()) {
+        text.push_str(valid);
+        bytes = match &bytes[valid.len()..] {
+            [] => break,
+            [
+                0xed,
+                high @ 0xa0..=0xaf,
+                high_end @ 0x80..=0xbf,
+                0xed,
+                low @ 0xb0..=0xbf,
+                low_end @ 0x80..=0xbf,
+                rest @ ..,
+            ] => {
+                text.push(char::decode_utf16([unit(*high, *high_end), unit(*low, *low_end)]).next()?.ok()?);
+                rest
+            }
+            _ => return None,
+        };
+    }
+    Some(text)
 }
 
 impl Characters {

@@ -4,10 +4,11 @@ use klamm_connect_api::{Error, Problem};
 
 use super::binlog::Reading;
 use super::database::Database;
+use super::ddl;
 use super::settings::Capture;
 use super::table::{dotted, qualified};
 use super::wire::{columns, literal};
-use crate::capture::Name;
+use crate::capture::{Name, Topics};
 
 const DAY_S: u64 = 86_400;
 
@@ -82,7 +83,11 @@ pub(super) async fn all(database: &mut Database<'_>) -> Result<Vec<Problem>, Err
         let problem = Problem::warning("the settings choose no table that the user may see");
         problems.push(problem.remedy(grant(database, "SELECT", "DATABASE.*").await?));
     }
+    let mut topics = Topics::default();
     for (name, engine) in &tables {
+        if let Err(error) = database.capture.claim_topic(&mut topics, name) {
+            problems.push(Problem::error(format!("{} cannot be captured: {error}", dotted(name))));
+        }
         problems.extend(table(database, name).await?);
         if engine != "InnoDB" {
             let problem = Problem::warning(format!(
@@ -98,14 +103,12 @@ pub(super) async fn all(database: &mut Database<'_>) -> Result<Vec<Problem>, Err
 
 /// Returns a warning if foreign keys change captured tables without events.
 pub(super) async fn cascades(database: &mut Database<'_>) -> Result<Option<String>, Error> {
-    // Since MySQL 9.6 the binlog has these changes, unless InnoDB is told to make them.
-    if database.variable("innodb_native_foreign_keys") == "OFF" {
+    if database.logs_cascades() {
         return Ok(None);
     }
     // MariaDB hides its tables of constraints from a user who may only read.
     let query = "SELECT DISTINCT table_schema, table_name FROM information_schema.key_column_usage \
                  WHERE referenced_table_name IS NOT NULL";
-    let rules = ["ON DELETE CASCADE", "ON DELETE SET NULL", "ON UPDATE CASCADE", "ON UPDATE SET NULL"];
     let mut tables = Vec::new();
     for name in database.connection.query(query).await?.into_iter().map(columns::<2>).map(Name::from) {
         if !database.capture.includes(&name)? {
@@ -115,7 +118,7 @@ pub(super) async fn cascades(database: &mut Database<'_>) -> Result<Option<Strin
             Err(_) if database.connection.error_code != 0 => None,
             shown => shown?,
         };
-        if shown.is_some_and(|shown| rules.iter().any(|rule| shown.statement.contains(rule))) {
+        if shown.is_some_and(|shown| ddl::has_cascade(&shown.statement)) {
             tables.push(dotted(&name));
         }
     }

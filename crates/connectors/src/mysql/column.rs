@@ -20,6 +20,8 @@ pub(super) struct Forms {
     pub(super) has_exact_bigints: bool,
     /// The years 0 to 99 become 1970 to 2069.
     pub(super) adjusts_years: bool,
+    /// A column that may be NULL has no default in its schema.
+    pub(super) keeps_nulls: bool,
 }
 
 /// The reason why a value is not in an event as it is in the table.
@@ -49,6 +51,7 @@ impl Converter {
         let mut converter = Self { column, family, schema, trims_fractions: false, charset, forms };
         if let Some(Ok(default) | Err(Flaw::Changed(default, _))) = converter.default()
             && !default.is_null()
+            && !(forms.keeps_nulls && converter.column.is_nullable)
         {
             converter.schema = converter.schema.with_default(default);
         }
@@ -80,6 +83,7 @@ impl Converter {
                 let scale = self.column.scale.unwrap_or(0) as i32;
                 self.value(Cell::Decimal(number.and_then(|it| it.with_scale(scale)).ok_or(UNFIT)?))?
             }
+            (Family::Boolean, Cell::Unsigned(number)) => self.value(Cell::Signed(number as i64))?,
             (Family::Boolean, Cell::Signed(number @ (0 | 1))) => (number == 1).into(),
             (Family::Boolean, Cell::Signed(_)) => {
                 return Err(Flaw::Changed(true.into(), "is neither 0 nor 1, and became true"));
@@ -107,7 +111,7 @@ impl Converter {
                 Ipv6Addr::from(padded::<16>(bytes)?).to_string().into()
             }
             (_, Cell::Sent(bytes)) if self.is_sent_as_text() => {
-                std::str::from_utf8(bytes).map_err(|_| UNFIT)?.into()
+                Charset::Utf8.decode(bytes).ok_or(UNFIT)?.into()
             }
             (_, Cell::Stored(bytes) | Cell::Sent(bytes)) => self.binary(bytes).ok_or(UNFIT)?,
             _ => return Err(UNFIT),

@@ -65,6 +65,11 @@ impl<'c> Database<'c> {
         self.is_mariadb() || self.variable("gtid_mode") == "ON"
     }
 
+    /// Since MySQL 9.6 the binlog has the changes that foreign keys make, unless InnoDB is told to make them.
+    pub(super) fn logs_cascades(&self) -> bool {
+        self.variable("innodb_native_foreign_keys") == "OFF"
+    }
+
     /// Fails if the server is shutting down. MySQL would wait ten seconds for an idle connection and a replica.
     pub(super) async fn ping(&mut self) -> Result<(), Error> {
         if self.pinged_at.elapsed() >= PING_INTERVAL {

@@ -4,7 +4,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::binlog::{Storage, TableMap};
+use super::binlog::{MappedColumn, Storage, TableMap};
 use super::cell::code;
 use super::charset::Charsets;
 
@@ -146,6 +146,16 @@ impl Column {
         }
     }
 
+    fn agrees_with(&self, other: &Self) -> bool {
+        let has_options =
+            self.may_have_lost_options || other.may_have_lost_options || self.options == other.options;
+        let has_charset = self.charset.as_deref().map(plain) == other.charset.as_deref().map(plain);
+        self.is_named(&other.name)
+            && self.is_unsigned == other.is_unsigned
+            && has_options
+            && (has_charset || !self.stores_text())
+    }
+
     fn is_stored_as(&self, storage: Storage) -> bool {
         let Some(family) = self.family() else { return false };
         let length = self.length.unwrap_or(0);
@@ -186,10 +196,36 @@ impl Definition {
         self.columns.iter().position(|column| column.is_named(name))
     }
 
-    /// Whether everything that the table map says agrees with this definition, but for `hidden` columns at its end.
-    pub(super) fn fits(&self, map: &TableMap, hidden: usize, charsets: &Charsets) -> bool {
-        let plain = |name: &str| name.replace("utf8mb3", "utf8");
-        self.columns.len() + hidden == map.columns.len()
+    /// Whether both give the same names, keys and values to rows whose types fit them. The binlog does not show these.
+    pub(super) fn agrees_with(&self, other: &Self) -> bool {
+        let key = |table: &Self| Vec::from_iter(table.key.iter().map(|name| table.index_of(name)));
+        self.columns.len() == other.columns.len()
+            && self.columns.iter().zip(&other.columns).all(|(own, other)| own.agrees_with(other))
+            && key(self) == key(other)
+    }
+
+    /// Returns the server's definition with the `BOOLEAN` columns of this one, which the server shows as numbers.
+    pub(super) fn corrected_by(&self, mut proven: Self) -> Self {
+        for column in
+            proven.columns.iter_mut().filter(|column| column.family() == Some(Family::Integer { width: 1 }))
+        {
+            let own = self.index_of(&column.name).map(|index| &self.columns[index]);
+            if let Some(own) = own.filter(|own| own.family() == Some(Family::Boolean)) {
+                column.type_name.clone_from(&own.type_name);
+            }
+        }
+        proven
+    }
+
+    /// Whether everything that the table map says agrees with this definition.
+    pub(super) fn fits(&self, map: &TableMap, is_mariadb: bool, charsets: &Charsets) -> bool {
+        // MariaDB keeps the hash of each long unique key in a column that it does not show.
+        let is_hash = |mapped: &MappedColumn| {
+            is_mariadb
+                && mapped.storage == Storage::Integer { width: 8 }
+                && mapped.name.as_ref().is_none_or(|name| name.starts_with("DB_ROW_HASH_"))
+        };
+        map.columns.get(self.columns.len()..).is_some_and(|further| further.iter().all(is_hash))
             && self.columns.iter().zip(&map.columns).all(|(column, mapped)| {
                 let is_integer = matches!(mapped.storage, Storage::Integer { .. });
                 let charset = mapped.collation.and_then(|id| charsets.name_of(id));
@@ -230,6 +266,11 @@ impl Definition {
             .collect::<Option<_>>()?;
         Some(Self { columns, key, key_index: "PRIMARY".to_owned(), ..Self::default() })
     }
+}
+
+/// Returns one name for a character set that has two.
+fn plain(charset: &str) -> &str {
+    if charset == "utf8mb3" { "utf8" } else { charset }
 }
 
 /// Returns the name, length and scale of a type that is stored so.

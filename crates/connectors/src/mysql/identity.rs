@@ -64,6 +64,7 @@ pub(super) async fn adopt(
     }
     if !is_same {
         (position.place, position.anchor, position.inherited) = Default::default();
+        position.snapshot_end = position.snapshot_end.and(files.last().map(Place::rank));
     }
     position.server = Some(database.id.clone());
     Ok(loss)

@@ -90,12 +90,12 @@ impl Proven {
                     *definition = definition.take().and_then(|it| it.before(changes));
                 }
             }
-            Statement::CreateDatabase { name, .. } | Statement::AlterDatabase { name, .. } => {
-                drop(self.databases.remove(name))
-            }
-            Statement::DropDatabase(name) => {
+            Statement::DropDatabase(name) | Statement::CreateDatabase { name, replaces: true, .. } => {
                 self.databases.remove(name);
                 self.tables.retain(|table, _| table.0 != *name);
+            }
+            Statement::CreateDatabase { name, .. } | Statement::AlterDatabase { name, .. } => {
+                drop(self.databases.remove(name))
             }
             Statement::Unreadable => self.tables.values_mut().for_each(|it| *it = None),
             _ => {

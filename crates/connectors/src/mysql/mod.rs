@@ -10,6 +10,7 @@
 
 mod announce;
 mod binlog;
+mod booleans;
 mod catalog;
 mod cell;
 mod charset;
@@ -29,6 +30,7 @@ mod stream;
 mod table;
 mod wire;
 
+use std::marker::PhantomData;
 use std::sync::LazyLock;
 
 use klamm_connect_api::config::{Config, ConfigDef, NameRule};
@@ -41,35 +43,70 @@ use self::position::Position;
 use self::settings::{Capture, SnapshotMode, halt};
 use self::snapshot::Snapshot;
 use self::stream::Stream;
-use crate::capture::{Backlog, stall};
+use crate::capture::{ALL_TABLES, Backlog, stall};
 
 pub(crate) static RULES: LazyLock<Vec<NameRule>> =
     LazyLock::new(|| [crate::originals::MYSQL_SOURCE, crate::capture::RULES].concat());
 
-/// The parameter chooses only the names in events and the default for TLS. Either reads both servers.
-pub(crate) struct Source<const IS_MARIADB: bool>(Capture);
+/// A class name of the connector. Each reads both servers.
+pub(crate) trait Class: Send + 'static {
+    /// The name in events.
+    const CONNECTOR: &'static str = "mysql";
+    const SSL_MODE: &'static str = "preferred";
+    /// A column that may be NULL has no default in its schema, since converters would write that in place of null.
+    const KEEPS_NULLS: bool = false;
+}
 
-impl<const IS_MARIADB: bool> Reader for Source<IS_MARIADB> {
+pub(crate) struct Own;
+pub(crate) struct DebeziumMySql;
+pub(crate) struct DebeziumMariaDb;
+
+impl Class for Own {
+    const KEEPS_NULLS: bool = true;
+}
+
+impl Class for DebeziumMySql {}
+
+impl Class for DebeziumMariaDb {
+    const CONNECTOR: &'static str = "mariadb";
+    const SSL_MODE: &'static str = "disable";
+}
+
+pub(crate) struct Source<C>(Capture, PhantomData<C>);
+
+impl<C: Class> Reader for Source<C> {
     fn config() -> ConfigDef {
-        Capture::config(if IS_MARIADB { "disable" } else { "preferred" })
+        Capture::config(C::SSL_MODE)
     }
 
     fn new(config: &Config) -> Result<Self, Error> {
-        Capture::new(config, if IS_MARIADB { "mariadb" } else { "mysql" }).map(Self)
+        let mut capture = Capture::new(config, C::CONNECTOR)?;
+        capture.forms.keeps_nulls = C::KEEPS_NULLS;
+        Ok(Self(capture, PhantomData))
     }
 
-    async fn check(self) -> Result<Vec<Problem>, Error> {
-        check::all(&mut Database::open(&self.0).await?).await
+    fn check(self) -> impl Future<Output = Result<Vec<Problem>, Error>> + Send {
+        Box::pin(check(self.0))
     }
 
-    async fn run(mut self, context: SourceTaskContext, outbox: Outbox) -> Result<(), Error> {
-        self.0.warnings = context.warnings().clone();
-        self.0.common.share_headers(&context, Vec::new());
-        run(&self.0, context, outbox).await
+    fn run(
+        self,
+        context: SourceTaskContext,
+        outbox: Outbox,
+    ) -> impl Future<Output = Result<(), Error>> + Send {
+        Box::pin(run(self.0, context, outbox))
     }
 }
 
-async fn run(capture: &Capture, context: SourceTaskContext, mut outbox: Outbox) -> Result<(), Error> {
+async fn check(capture: Capture) -> Result<Vec<Problem>, Error> {
+    check::all(&mut Database::open(&capture).await?).await
+}
+
+async fn run(mut capture: Capture, context: SourceTaskContext, mut outbox: Outbox) -> Result<(), Error> {
+    capture.warnings = context.warnings().clone();
+    capture.common.attach(&context).await?;
+    capture.common.share_headers(&context, Vec::new());
+    let capture = &capture;
     let (database, position, catalog, backlog) = loop {
         match prepare(capture, &context, &mut outbox).await {
             Ok(prepared) => break prepared,
@@ -120,6 +157,7 @@ async fn prepare<'c>(
     (position.is_in_snapshot, position.snapshot_row) = (false, None);
     outbox.send(vec![SourceRecord::offset_only(common.partition(), position.to_offset())]).await?;
     position.stopped.iter().for_each(|(table, reason)| capture.warn_of_stop(table, reason));
+    common.coverage.set_stopped_tables(position.stopped.len());
     Ok((database, position, catalog, backlog))
 }
 
@@ -128,7 +166,7 @@ async fn open(capture: &Capture) -> Result<Database<'_>, Error> {
     let mut database = Database::open(capture).await?;
     if let Some(problem) = check::server(&mut database).await?.first() {
         return Err(Error::new(format!(
-            "{}. To mend it: {}",
+            "{}. To fix it: {}",
             problem.message(),
             problem.remedies().join(" ")
         )));
@@ -159,7 +197,7 @@ async fn resume(
         Some(loss) if mode == SnapshotMode::WhenNeeded => {
             let message =
                 format!("{loss}; a new snapshot follows, and rows that were deleted meanwhile get no events");
-            capture.warnings.set("a new snapshot", &message);
+            capture.common.coverage.open_gap_now(ALL_TABLES, &message);
             return Ok(None);
         }
         Some(loss) => return Err(halt(&loss)),
@@ -218,6 +256,7 @@ async fn store(
     mut records: Vec<SourceRecord>,
     outbox: &mut Outbox,
 ) -> Result<(), Error> {
+    records.extend(capture.common.coverage.take_record());
     records.push(catalog.record(capture, position));
     records.push(SourceRecord::offset_only(capture.common.partition(), position.to_offset()));
     outbox.send(records).await

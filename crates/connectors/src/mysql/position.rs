@@ -31,6 +31,9 @@ pub(super) struct Position {
     pub(super) is_in_snapshot: bool,
     /// The table and the key of its last row that was delivered. Without a key, the table begins again.
     pub(super) snapshot_row: Option<(Name, KeyText)>,
+    /// The [rank](Place::rank) of the binlog's end after the first snapshot, until the stream has passed it. The
+    /// snapshot may lack rows of a table that was renamed before that.
+    pub(super) snapshot_end: Option<(u64, u64)>,
     /// The version of the stored definitions that hold here.
     pub(super) catalog: i64,
     /// The tables whose changes are left out, with the reasons.
@@ -65,6 +68,7 @@ impl Position {
                 && !is_true("snapshot_completed")
                 && text("snapshot") != Some("INCREMENTAL"),
             snapshot_row: serde_json::from_str(text("snapshot_row").unwrap_or("null")).ok()?,
+            snapshot_end: serde_json::from_str(text("snapshot_end").unwrap_or("null")).ok()?,
             catalog: number("catalog").unwrap_or(0),
             stopped: serde_json::from_str(text("stopped").unwrap_or("{}")).ok()?,
             time_s: number("ts_sec").unwrap_or(0),
@@ -91,6 +95,7 @@ impl Position {
             ("ts_sec", Some(self.time_s.into())),
             ("snapshot", self.is_in_snapshot.then(|| "INITIAL".into())),
             ("snapshot_row", json(self.snapshot_row.is_none(), serde_json::to_string(&self.snapshot_row))),
+            ("snapshot_end", json(self.snapshot_end.is_none(), serde_json::to_string(&self.snapshot_end))),
             ("event", self.inherited.and_then(|(events, _)| number(events))),
             ("row", self.inherited.and_then(|(_, rows)| number(rows))),
             ("server", self.server.as_deref().map(Value::from)),

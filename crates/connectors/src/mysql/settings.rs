@@ -5,10 +5,14 @@ use klamm_connect_api::data::{Schema, Struct, Value};
 use klamm_connect_api::{Error, Warnings};
 
 use super::binlog::Reading;
+use super::booleans::Booleans;
 use super::column::Forms;
 use super::table::dotted;
 use super::wire::Server;
-use crate::capture::{Common, Filter, Name, Phase, Style, choice, chosen, source_schema, source_values};
+use crate::capture::{
+    Common, Filter, Name, Phase, Style, Topics, choice, chosen, source_schema, source_values,
+};
+use crate::limits::BATCH_RECORDS;
 
 const BUILT_IN: [&str; 4] = ["mysql", "sys", "performance_schema", "information_schema"];
 const ONLY_CAPTURED: &str = "schema.history.internal.store.only.captured.tables.ddl";
@@ -58,7 +62,10 @@ pub(super) struct Capture {
     pub(super) server: Server,
     pub(super) common: Common,
     pub(super) forms: Forms,
+    pub(super) booleans: Booleans,
     pub(super) reading: Reading,
+    /// The records of a transaction that wait for its commit, since the binlog may end it with a rollback.
+    pub(super) held_records_max: usize,
     pub(super) snapshot_mode: SnapshotMode,
     pub(super) may_lock: bool,
     pub(super) announces_schemas: bool,
@@ -105,6 +112,13 @@ impl Capture {
             .define(
                 choice("bigint.unsigned.handling.mode", &["long", "precise"]).doc("precise makes decimals."),
             )
+            .define(Booleans::setting())
+            .define(
+                Setting::int("binlog.buffer.size")
+                    .default("0")
+                    .at_least(0)
+                    .doc("The records of a transaction that wait for its commit; at least 1000."),
+            )
             .define(flag("enable.time.adjuster", "true", "The years 0 to 99 become 1970 to 2069."))
             .define(flag("include.schema.changes", "true", "Changes of tables go to the topic PREFIX."))
             .define(flag(ONLY_CAPTURED, "false", "That topic leaves out the tables that are not captured."))
@@ -120,6 +134,7 @@ impl Capture {
             modes: common.modes,
             has_exact_bigints: chosen(config, "bigint.unsigned.handling.mode")? == "precise",
             adjusts_years: config.get("enable.time.adjuster")?,
+            keeps_nulls: false,
         };
         let hash = twox_hash::XxHash3_64::oneshot(format!("{} {}", text("name")?, common.prefix).as_bytes());
         let replica_id = config.get::<Option<u32>>("database.server.id")?.unwrap_or(hash as u32 | 1 << 31);
@@ -134,6 +149,8 @@ impl Capture {
             .field("query", Schema::string().optional());
         Ok(Self {
             server: Server::new(config)?,
+            booleans: Booleans::new(config)?,
+            held_records_max: config.get::<usize>("binlog.buffer.size")?.max(BATCH_RECORDS),
             reading: Reading { replica_id, wants_statements: config.get("include.query")? },
             snapshot_mode: match chosen(config, "snapshot.mode")?.as_str() {
                 "initial" => SnapshotMode::Initial,
@@ -176,6 +193,19 @@ impl Capture {
         Ok(self.common.is_signal_table(&name.0, &name.1) || self.includes(name)?)
     }
 
+    /// Gives a captured table its topic. The error, of the kind `data`, says that another table has it.
+    pub(super) fn claim_topic(&self, topics: &mut Topics, name: &Name) -> Result<(), Error> {
+        if !self.includes(name)? {
+            return Ok(());
+        }
+        let topic = self.common.topic(&name.0, &name.1);
+        topics.claim(&topic, &dotted(name)).map_err(|owner| {
+            Error::data(format!(
+                "it would share the topic {topic} with {owner}, so it needs a connector with another topic.prefix"
+            ))
+        })
+    }
+
     pub(super) fn source(&self, (database, table): &Name, phase: Phase, origin: Origin<'_>) -> Struct {
         let mut values = source_values(&self.common, origin.time_us, phase, database, Value::Null);
         values.extend([
@@ -194,7 +224,7 @@ impl Capture {
     /// Says in the task's status that a table's changes are left out.
     pub(super) fn warn_of_stop(&self, table: &str, reason: &str) {
         let message = format!(
-            "the table {table} is stopped, and its changes are left out: {reason}. Mend that, and ask for a snapshot of \
+            "the table {table} is stopped, and its changes are left out: {reason}. Fix that, and ask for a snapshot of \
              it with snapshot.request.tables and snapshot.request.id, or with a signal"
         );
         self.warnings.set(&stop_subject(table), &message);

@@ -18,7 +18,7 @@ use super::settings::{Capture, Origin};
 use super::table::{KeyText, Table, dotted, qualified};
 use super::wire::Rows;
 use super::{announce, cut, identity};
-use crate::capture::{Change, Name, Op, Phase, stall};
+use crate::capture::{Change, Name, Op, Phase, Topics, stall};
 use crate::limits::{BATCH_BYTES, BATCH_RECORDS};
 
 /// The server's codes for a table or column that the user may not read.
@@ -110,6 +110,13 @@ impl Snapshot {
         let order = |name: &Name| (capture.common.tables.rank(&dotted(name)), name.clone());
         let mut tables = Vec::from_iter(&self.tables);
         tables.sort_by_cached_key(|(name, _)| order(name));
+        // Two tables with one topic halt the task before either is read.
+        let mut topics = Topics::default();
+        for (name, _) in &tables {
+            if let Err(error) = capture.claim_topic(&mut topics, name) {
+                stop(capture, position, name, &error)?;
+            }
+        }
         let resumed = position.snapshot_row.clone();
         let mut sender = Sender {
             capture,
@@ -122,7 +129,12 @@ impl Snapshot {
         };
         for (name, shown) in tables {
             let is_done = resumed.as_ref().is_some_and(|(last, _)| order(name) < order(last));
-            if is_done || !capture.includes(name)? || !capture.common.is_in_first_snapshot(name)? {
+            let is_stopped = sender.position.stopped.contains_key(&dotted(name));
+            if is_done
+                || is_stopped
+                || !capture.includes(name)?
+                || !capture.common.is_in_first_snapshot(name)?
+            {
                 continue;
             }
             let after =
@@ -131,14 +143,14 @@ impl Snapshot {
             let code = database.connection.error_code;
             match read {
                 Err(error) if error.is_data() || DENIED.contains(&code) || WRONG_QUERY.contains(&code) => {
-                    capture.warn_of_stop(&dotted(name), &error.to_string());
-                    sender.position.stopped.insert(dotted(name), format!("{:.300}", error.to_string()));
+                    stop(capture, sender.position, name, &error)?;
                 }
                 read => read.context(format!("the snapshot of {} failed", dotted(name)))?,
             }
             release(database).await?;
         }
         sender.emit(Some(Phase::Last));
+        sender.position.snapshot_end = Some(database.end().await?.rank());
         (sender.position.is_in_snapshot, sender.position.snapshot_row) = (false, None);
         let records = sender.take();
         sender.outbox.send(records).await
@@ -220,6 +232,16 @@ impl Sender<'_> {
             .push(SourceRecord::offset_only(self.capture.common.partition(), self.position.to_offset()));
         std::mem::replace(&mut self.records, Vec::with_capacity(BATCH_RECORDS + 1))
     }
+}
+
+/// Halts the task at a table that cannot be read, or stops the table if the settings say so.
+fn stop(capture: &Capture, position: &mut Position, name: &Name, error: &Error) -> Result<(), Error> {
+    let (table, reason) = (dotted(name), format!("{:.300}", error.to_string()));
+    capture.common.refuse(&table, &reason)?;
+    capture.warn_of_stop(&table, &reason);
+    position.stopped.insert(table, reason);
+    capture.common.coverage.set_stopped_tables(position.stopped.len());
+    Ok(())
 }
 
 /// Waits until a statement waits for the table.

@@ -9,7 +9,7 @@ use super::binlog::Storage;
 use super::cell::Cell;
 use super::charset::{Charset, Charsets};
 use super::column::{Converter, Flaw};
-use super::definition::Definition;
+use super::definition::{Definition, Family};
 use super::settings::Capture;
 use super::wire::{Cursor, Rows, is_set, quoted};
 use crate::capture::{self, Name};
@@ -25,6 +25,8 @@ pub(super) struct Table {
     /// The places of the columns of the table's own key.
     pub(super) key: Vec<usize>,
     columns: Vec<Column>,
+    /// The query of the settings that stands for the table in every snapshot.
+    statement: Option<String>,
 }
 
 struct Column {
@@ -47,7 +49,8 @@ impl Table {
             let unknown =
                 || Error::data(format!("{dotted}.{} has the unknown type {}", column.name, column.type_name));
             let charset = column.charset.as_ref().and_then(|name| charsets.get(name)).cloned();
-            let family = column.family().ok_or_else(unknown)?;
+            let is_boolean = capture.booleans.choose(&dotted, column)?;
+            let family = if is_boolean { Family::Boolean } else { column.family().ok_or_else(unknown)? };
             converters.push(Converter::new(
                 column.clone(),
                 family,
@@ -72,7 +75,8 @@ impl Table {
             Column { converter, is_wanted, has_warned: AtomicBool::new(false) }
         };
         let columns = converters.into_iter().enumerate().map(column).collect();
-        Ok(Self { name: name.clone(), dotted, events, key, columns })
+        let statement = capture.common.snapshot_statement(name).map(str::to_owned);
+        Ok(Self { name: name.clone(), dotted, events, key, columns, statement })
     }
 
     /// Reads one image of a row of the binlog. `storages` may have hidden columns beyond the table's.
@@ -99,19 +103,17 @@ impl Table {
     pub(super) fn select(&self, filter: Option<&str>, after: &KeyText) -> String {
         let wanted = self.columns.iter().filter(|column| column.is_wanted);
         let list = Vec::from_iter(wanted.map(|it| quoted(&it.converter.column.name))).join(", ");
-        let mut query = format!(
-            "SELECT {} FROM {} WHERE ({})",
-            if list.is_empty() { "1" } else { &list },
-            qualified(&self.name),
-            filter.unwrap_or("TRUE")
-        );
+        let list = if list.is_empty() { "1" } else { &list };
+        let rows = match &self.statement {
+            // It may leave out columns too. A line break ends a comment at its end.
+            Some(statement) => format!("* FROM ({statement}\n) AS {}", quoted(&self.name.1)),
+            None => format!("{list} FROM {}", qualified(&self.name)),
+        };
+        let mut query = format!("SELECT {rows} WHERE ({})", filter.unwrap_or("TRUE"));
         let key = Vec::from_iter(self.key.iter().map(|index| &self.columns[*index].converter.column.name));
         // After a change of the key the table is read from its start.
         if !after.is_empty() && after.iter().map(|(name, _)| name).eq(key.iter().copied()) {
-            let beyond = |rest, (name, value): &(String, String)| {
-                format!("({0} > {value} OR {0} = {value} AND {rest})", quoted(name))
-            };
-            query += &format!(" AND {}", after.iter().rev().fold("FALSE".to_owned(), beyond));
+            query += &format!(" AND {}", beyond(after));
         }
         if !key.is_empty() {
             query += &format!(" ORDER BY {}", Vec::from_iter(key.iter().map(|name| quoted(name))).join(", "));
@@ -190,6 +192,13 @@ impl Table {
         }
         Ok(value)
     }
+}
+
+/// Returns the condition for the rows that come after this key.
+pub(super) fn beyond(key: &KeyText) -> String {
+    key.iter().rev().fold("FALSE".to_owned(), |rest, (name, value)| {
+        format!("({0} > {value} OR {0} = {value} AND {rest})", quoted(name))
+    })
 }
 
 pub(super) fn dotted((database, table): &Name) -> String {

@@ -65,6 +65,8 @@ fn statements_move_a_definition_on() {
     for (statement, expected) in [
         ("GRANT ALL ON t TO x", "id a? b / id"),
         ("CREATE TABLE IF NOT EXISTS t (x int)", "id a? b / id"),
+        ("ALTER TABLE t MODIFY a int NOT NULL PARTITION BY KEY (id) PARTITIONS 2", "id a b / id"),
+        ("ALTER TABLE t MODIFY t.a int NOT NULL, DROP d.t.b", "id a / id"),
         (
             "alter table d.t add c int first, drop a, add (e int not null, f int), algorithm = copy",
             "c? id b e f? / id",
@@ -109,14 +111,62 @@ fn a_statement_that_is_not_understood_leaves_no_definition() {
 
 #[test]
 fn only_the_target_of_a_logged_statement_counts_as_written() {
-    let writes =
-        |statement| matches!(parse(statement), Statement::Write(names) if names.contains(&name("t")));
-    assert!(
-        writes("/* x */ update o, `d`.t set a = 1")
-            && writes("DELETE FROM t")
-            && writes("INSERT t(a) VALUE (1)")
-    );
-    assert!(!writes("REPLACE INTO sums (a) SELECT crc32(a) FROM t"));
+    let writes = |statement| {
+        let Statement::Write(targets) = parse(statement) else { panic!("{statement}") };
+        let has_column = |columns: &[String]| columns.is_empty() || columns.contains(&"a".to_owned());
+        targets.iter().any(|target| target.table == name("t") && has_column(&target.columns))
+    };
+    for statement in [
+        "/* x */ update o, `d`.t set a = 1",
+        "UPDATE o JOIN t AS x USING (id) SET o.n = 1, X.b = 2",
+        "UPDATE (o JOIN t PARTITION (p) x ON TRUE) SET x.b = 2",
+        "UPDATE o JOIN (SELECT 1 WHERE TRUE) s JOIN t SET d.t.b = 2",
+        "DELETE FROM t",
+        "DELETE QUICK x.* FROM o JOIN t x",
+        "INSERT t(a) VALUE (1)",
+    ] {
+        assert!(writes(statement), "{statement}");
+    }
+    for statement in [
+        "REPLACE INTO sums (a) SELECT crc32(a) FROM t",
+        "UPDATE stats JOIN t USING (id) SET stats.a = t.a",
+        "UPDATE t, stats SET stats.a = 1, n = t.a",
+        "DELETE s FROM stats s JOIN t USING (id)",
+    ] {
+        assert!(!writes(statement), "{statement}");
+    }
+}
+
+#[test]
+fn a_conversion_and_a_replaced_database_are_followed() {
+    let converted =
+        catalog(&["ALTER TABLE t CONVERT TO CHARACTER SET utf8mb4, DEFAULT CHARACTER SET latin1"]);
+    assert_eq!(converted.definition(&name("t")).unwrap().columns[1].charset.as_deref(), Some("utf8mb4"));
+    let replaced = ["CREATE OR REPLACE DATABASE d", "CREATE TABLE IF NOT EXISTS t (b int, a int)"];
+    assert_eq!(columns(&replaced).as_deref(), Some("b? a? / "));
+}
+
+#[test]
+fn definitions_agree_only_if_rows_get_the_same_names_keys_and_values() {
+    let definition = |statement| catalog(&[statement]).definition(&name("t")).unwrap().clone();
+    let original = definition("DO 0");
+    assert!(original.agrees_with(&definition("ALTER TABLE t CHANGE a A varchar(20), ADD UNIQUE (b)")));
+    for statement in [
+        "ALTER TABLE t DROP PRIMARY KEY",
+        "ALTER TABLE t MODIFY id int",
+        "ALTER TABLE t RENAME COLUMN a TO z",
+        "ALTER TABLE t CONVERT TO CHARSET gbk",
+        "ALTER TABLE t MODIFY b enum('k', 'i''t')",
+    ] {
+        assert!(!original.agrees_with(&definition(statement)), "{statement}");
+    }
+}
+
+#[test]
+fn a_pair_of_surrogates_is_one_character() {
+    let decode = |digits| super::charset::Charset::Utf8.decode(&from_hex(digits).unwrap());
+    assert_eq!(decode("61eda0bdedb880c3a4").as_deref(), Some("a😀ä"));
+    assert_eq!([decode("eda0bd61"), decode("61ff")], [None, None]);
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use klamm_connect_api::SourceRecord;
 
+use super::settings::Capture;
 use crate::limits::{BATCH_RECORDS, EVENT_BATCH_BYTES};
 
 #[derive(Default)]
@@ -11,6 +12,13 @@ pub(super) struct Batch {
 }
 
 impl Batch {
+    /// Adds the offset of the gaps, if they have changed.
+    pub(super) fn push_gaps(&mut self, capture: &Capture) {
+        if let Some(record) = capture.common.coverage.take_record() {
+            self.push(record);
+        }
+    }
+
     pub(super) fn push(&mut self, record: SourceRecord) {
         self.bytes += record.value.value.memory_size();
         self.records.push(record);

@@ -106,6 +106,7 @@ impl<'c> Changes<'c> {
                 self.records.push(self.counts.end(common, &format!("{id}:{end_lsn}"), time_us / 1000));
                 self.push(end_lsn, 0);
             }
+            common.coverage.set_read_until(time_us / 1000);
             self.resume.partial.take_if(|partial| partial.transaction == id);
         }
         (self.transaction, self.resume.previous_lsn) = (None, Some(end_lsn));
@@ -175,10 +176,9 @@ impl<'c> Changes<'c> {
                 upstream: self.upstream.as_ref(),
             };
             if op == Op::Truncate && capture.common.skips(op) {
-                tracing::warn!(
-                    "{} was truncated; sinks keep its rows, because skipped.operations has t",
-                    table.name
-                );
+                let (schema, name) = &table.relation.name;
+                capture.common.note_skipped_truncate(&format!("{schema}.{name}"), &lsn.to_string());
+                self.batch.push_gaps(capture);
             }
             let keys = self.chunks.observe(table, transaction.id, op, [old.as_ref(), new.as_ref()]);
             let counts = capture.common.has_transaction_metadata.then_some(&mut self.counts);

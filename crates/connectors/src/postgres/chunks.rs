@@ -19,11 +19,10 @@ use super::source::Origin;
 use super::table::Table;
 use super::watch::Shared;
 use crate::capture::{Backlog, Job, Name, Op, Phase, Window};
-use crate::limits::EVENT_BATCH_BYTES;
+use crate::limits::{CHUNK_LOCK_TIMEOUT, CHUNK_RETRY_PAUSE, EVENT_BATCH_BYTES};
 
 const PROGRESS: &str = "snapshots";
 const WAIT: Duration = Duration::from_millis(200);
-const RETRY_WAIT: Duration = Duration::from_secs(5);
 /// A streamed transaction is usually visible a moment later.
 const VISIBILITY_POLLS: u32 = 50;
 
@@ -137,6 +136,7 @@ impl<'c> Chunks<'c> {
         }
         self.backlog.advance(open.last_key.map(|key| open.key_names.into_iter().zip(key).collect()));
         self.show_progress();
+        batch.push_gaps(self.capture);
         batch.push(self.record());
     }
 
@@ -159,7 +159,7 @@ impl<'c> Chunks<'c> {
                 lookup.discard();
                 capture.warnings.set(&subject, &format!("the {subject} is put off: {error}"));
                 self.backlog.postpone();
-                (self.reading, self.due) = (None, Instant::now() + RETRY_WAIT);
+                (self.reading, self.due) = (None, Instant::now() + CHUNK_RETRY_PAUSE);
             }
         }
     }
@@ -212,9 +212,8 @@ impl<'c> Reading<'c> {
         let key_names = published.description.order().to_vec();
         if key_names.is_empty() {
             if !connection.query(&format!("SELECT {} LIMIT 1", published.rows)).await?.is_empty() {
-                capture
-                    .warnings
-                    .set(subject, &format!("the {subject} was left out, since chunks need a primary key"));
+                let reason = format!("the {subject} was left out, since chunks need a primary key");
+                capture.common.coverage.open_gap_now(&format!("{}.{}", self.name.0, self.name.1), &reason);
             }
             return Ok(Some(nothing()));
         }
@@ -225,7 +224,9 @@ impl<'c> Reading<'c> {
             return Err(Error::new("its filter has a semicolon; send the signal stop-snapshot"));
         }
         let select = published.select(table, job.filter.as_deref(), Some(&after));
-        connection.query("BEGIN READ ONLY; SET LOCAL lock_timeout = '2s'").await?;
+        connection
+            .query(&format!("BEGIN READ ONLY; SET LOCAL lock_timeout = {}", CHUNK_LOCK_TIMEOUT.as_millis()))
+            .await?;
         connection.start(&format!("{select} LIMIT {}", self.rows)).await?;
         let origin = Origin::of_snapshot(0, None, Phase::Incremental);
         let (mut rows, mut records, mut bytes, mut count) = (Vec::new(), Vec::new(), 0, 0);

@@ -1,14 +1,12 @@
 //! Finds the tables whose capture would harm the application or mix up rows, and the statements that mend them.
 
-use std::collections::HashMap;
-
 use klamm_connect_api::Error;
 
 use super::catalog::qualified;
 use super::connection::Connection;
 use super::identity::{Chosen, Publication};
 use super::settings::Capture;
-use crate::capture::Name;
+use crate::capture::{Name, Topics};
 
 /// A condition on the table `c`: PostgreSQL would refuse its updates if it had `REPLICA IDENTITY FULL`.
 pub(super) const FULL_IS_HARMFUL: &str = "current_setting('server_version_num')::int >= 180000 AND EXISTS (
@@ -32,15 +30,15 @@ pub(super) async fn find(
     tables.retain(|(name, table)| table.is_published || is_wanted(name, **table));
     // A published table keeps its topic.
     tables.sort_by_key(|(_, table)| !table.is_published);
-    let (mut topics, mut found) = (HashMap::new(), Vec::new());
+    let (mut topics, mut found) = (Topics::default(), Vec::new());
     for (name, chosen) in tables {
-        let owner = *topics.entry(capture.common.topic(&name.0, &name.1)).or_insert(name);
+        let claim = topics.claim(&capture.common.topic(&name.0, &name.1), &qualified(name));
         if !is_wanted(name, *chosen) {
             continue;
         }
-        let flaw = match owner == name {
-            true => flaw(connection, *chosen, publication.has_roots).await?,
-            false => Some(fatal(format!("would share its topic with {}; rename it", qualified(owner)), None)),
+        let flaw = match claim {
+            Ok(()) => flaw(connection, *chosen, publication.has_roots).await?,
+            Err(owner) => Some(fatal(format!("would share its topic with {owner}; rename it"), None)),
         };
         let named = |flaw: Flaw| {
             let otherwise = if flaw.is_fatal { ", or name it in table.exclude.list" } else { "" };

@@ -202,6 +202,10 @@ impl Identity {
         self.stopped.entry(name.clone()).or_insert_with(|| format!("{:.400}", reason.to_string()));
     }
 
+    pub(super) fn is_lost(&self, name: &Name) -> bool {
+        self.tables.get(name) == Some(&LOST)
+    }
+
     /// Lets these tables go on. A replaced one joins as a new table.
     pub(super) fn resume(&mut self, names: &[Name]) {
         self.stopped.retain(|name, _| !names.contains(name));

@@ -33,16 +33,20 @@ impl Membership {
     }
 }
 
-/// Warns of partitions that were attached since the last check. Many are empty, so their table is not read again.
+/// Opens a gap for partitions that were attached since the last check. Many are empty, so their table is not read again.
 pub(super) fn warn_of_attachments(capture: &Capture, identity: &Identity, publication: &Publication) {
     for (name @ (schema, table), now) in &publication.memberships {
         let Some(earlier) = identity.memberships.get(name) else { continue };
         if now.attachments.iter().any(|it| !earlier.attachments.contains(it)) {
-            let message = format!(
+            let reason = format!(
                 "a partition was attached to {schema}.{table}, and the rows that it brought along have no events; ask \
                  for a snapshot if it had any"
             );
-            capture.warnings.set(&format!("rows of {schema}.{table}"), &message);
+            capture.common.coverage.open_gap(
+                &format!("{schema}.{table}"),
+                &format!("{:?}", now.attachments),
+                &reason,
+            );
         }
     }
 }

@@ -8,7 +8,7 @@
 //! - Each record's source offset names that very record, and a restart skips everything up to it (`position.rs`).
 //! - The slot advances only to positions that the worker has stored (`checkpoints.rs`).
 //! - The offsets name their server, slot, publication and tables. If one of the first three is no longer the same,
-//!   the task halts; another table stops alone (`identity.rs`).
+//!   the task halts; a replaced table stops alone (`identity.rs`).
 
 mod batch;
 mod catalog;
@@ -77,6 +77,7 @@ impl<const IS_DEBEZIUM: bool> Reader for PostgresSource<IS_DEBEZIUM> {
 
     async fn run(mut self, context: SourceTaskContext, outbox: Outbox) -> Result<(), Error> {
         self.0.warnings = context.warnings().clone();
+        self.0.common.attach(&context).await?;
         self.0.common.share_headers(&context, vec![source::message_topic(&self.0)]);
         run(&self.0, &context, outbox).await
     }

@@ -12,11 +12,9 @@ use super::{hidden, watch};
 use crate::capture::{Name, Signal};
 
 impl Changes<'_> {
-    /// Stops a table whose change cannot be sent. If there is no other, the task fails, which keeps the change.
+    /// Halts the task before a change that cannot be sent, or stops its table if the settings say so.
     pub(super) fn stop(&mut self, id: u32, name: &Name, error: Error) -> Result<(), Error> {
-        if !error.is_data() || watch::captured(self.capture, &self.shared.lock().identity).len() <= 1 {
-            return Err(error);
-        }
+        self.capture.refuse(name, &error)?;
         self.tables.entry(id).or_default().is_stopped = true;
         self.store_news()?;
         self.store_identity(|identity| identity.stop(name, &error));
@@ -27,12 +25,14 @@ impl Changes<'_> {
         let identity = &mut self.shared.lock().identity;
         change(identity);
         watch::warn_of_stopped(self.capture, identity);
+        self.batch.push_gaps(self.capture);
         self.batch.push(self.capture.identity_record(identity));
     }
 
     /// Adds the snapshots of the tables that the watch has found. It must come before the identity is stored, since
-    /// they are not new after that. It stores newly hidden columns too.
+    /// they are not new after that. It stores new gaps and newly hidden columns too.
     pub(super) fn store_news(&mut self) -> Result<(), Error> {
+        self.batch.push_gaps(self.capture);
         if let Some(record) = self.shared.lock().hidden.record(self.capture) {
             self.batch.push(record);
         }
@@ -83,7 +83,8 @@ impl Changes<'_> {
                 return self.capture.warnings.set("signal", &message);
             }
         }
-        self.store_identity(|identity| identity.resume(&requested));
+        let capture = self.capture;
+        self.store_identity(|identity| capture.resume_tables(identity, &requested));
         for followed in self.tables.values_mut() {
             followed.is_stopped &=
                 !followed.table.as_ref().is_some_and(|it| requested.contains(&it.relation.name));

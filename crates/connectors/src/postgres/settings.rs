@@ -175,6 +175,23 @@ impl Capture {
         SourceRecord::offset_only(self.common.partition_of(Identity::PART), identity.to_offset())
     }
 
+    /// Returns the error that ends the task. `Ok` if the settings say to stop only the table at such an error.
+    pub(super) fn refuse(&self, (schema, table): &Name, error: &Error) -> Result<(), Error> {
+        if !error.is_data() {
+            return Err(error.clone());
+        }
+        self.common.refuse(&format!("{schema}.{table}"), &error.to_string())
+    }
+
+    /// Lets stopped tables go on. The copies of a replaced one keep the rows that it has lost, which is a gap.
+    pub(super) fn resume_tables(&self, identity: &mut Identity, names: &[Name]) {
+        for (schema, table) in names.iter().filter(|name| identity.is_lost(name)) {
+            let reason = "it was stopped, and the rows that were deleted meanwhile have no events";
+            self.common.coverage.open_gap_now(&format!("{schema}.{table}"), reason);
+        }
+        identity.resume(names);
+    }
+
     /// Returns the error for changes that are, or would be, missing from the topics.
     pub(super) fn halt(&self, reason: &str) -> Error {
         Error::halt(format!(

@@ -51,7 +51,7 @@ pub(super) async fn take_alone(
     Ok(())
 }
 
-/// Goes on after the offset `stored`. A table with a value that cannot be sent is stopped in `identity`.
+/// Goes on after the offset `stored`. A table that the settings say to stop is noted in `identity`.
 pub(super) async fn take(
     capture: &Capture,
     connection: &mut Connection,
@@ -192,9 +192,7 @@ impl Snapshot<'_> {
         let key = row.split_texts(table.relation.columns.len());
         let origin = Origin { phase, ..self.origin };
         if let Err(error) = table.change(Op::Read, None, Some(row), origin, None, &mut self.records) {
-            if !error.is_data() || watch::captured(self.capture, self.identity).len() <= 1 {
-                return Err(error);
-            }
+            self.capture.refuse(&table.relation.name, &error)?;
             self.identity.stop(&table.relation.name, &error);
             watch::warn_of_stopped(self.capture, self.identity);
             self.batch.push(self.capture.identity_record(self.identity));

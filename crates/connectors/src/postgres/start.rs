@@ -9,7 +9,7 @@ use super::identity::{self, Identity, Publication, Slot, System};
 use super::position::Resume;
 use super::settings::{Capture, SnapshotMode};
 use super::{catalog, membership, publication, snapshot, watch};
-use crate::capture::{Backlog, Name};
+use crate::capture::{ALL_TABLES, Backlog, Name};
 
 pub(super) const FAILOVER_VERSION: u32 = 17;
 
@@ -46,9 +46,9 @@ pub(super) async fn run(
         if capture.snapshot_mode != SnapshotMode::WhenNeeded {
             return Err(capture.halt(&reason));
         }
-        let message =
+        let reason =
             format!("{reason}; all tables are read again, but sinks keep the rows that were deleted");
-        capture.warnings.set("new snapshot", &message);
+        common.coverage.open_gap_now(ALL_TABLES, &reason);
         if slot.take_if(|slot| slot.is_invalid).is_some() {
             connection.query(&format!("DROP_REPLICATION_SLOT \"{}\"", capture.slot)).await?;
         }
@@ -92,6 +92,7 @@ pub(super) async fn run(
     identity.confirmed_lsn = identity.confirmed_lsn.max(slot_lsn);
     // An unchanged identity is not written, since a predecessor may still have the slot and a newer position.
     records.extend((stored.as_ref() != Some(&identity)).then(|| capture.identity_record(&identity)));
+    records.splice(..0, common.coverage.take_record());
     outbox.send(records).await?;
     Ok(Start { identity, hidden, resume, backlog, slot_lsn, snapshot, version })
 }
@@ -175,7 +176,7 @@ fn plan(
     }
     match backlog.obey_settings(&capture.common, &watch::captured(capture, identity)) {
         Ok(()) if covers_all => backlog.clear(),
-        Ok(()) => identity.resume(&backlog.whole_tables()),
+        Ok(()) => capture.resume_tables(identity, &backlog.whole_tables()),
         Err(error) => {
             capture.warnings.set("request", &format!("snapshot.request.tables has no effect: {error}"))
         }

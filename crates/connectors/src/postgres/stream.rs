@@ -57,6 +57,7 @@ impl<'c> Stream<'c> {
                     is_stalled.store(!has_room, Ordering::Relaxed);
                     self.changes.lookup.close_if_idle().await;
                     self.changes.store_news()?;
+                    self.note_progress();
                     self.report(has_room).await?;
                     continue;
                 }
@@ -134,6 +135,14 @@ impl<'c> Stream<'c> {
         self.changes.close_window(received_lsn);
         // The reply says how far the server has read, which may close the window.
         self.report(true).await
+    }
+
+    /// Quiet tables have no commits that would say how far the stream has come.
+    fn note_progress(&self) {
+        let received_lsn = self.checkpoints.received_lsn();
+        if let Some(end) = self.changes.shared.lock().log_end.take_if(|end| end.lsn <= received_lsn) {
+            self.capture.common.coverage.set_read_until(end.time_ms);
+        }
     }
 
     fn announce(&mut self) -> Result<(), Error> {

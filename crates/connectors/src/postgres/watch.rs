@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use klamm_connect_api::Error;
 
+use super::catalog::LOG_END;
 use super::connection::{Connection, SHUTTING_DOWN};
 use super::hidden::{self, Hidden};
 use super::identity::{Chosen, Identity};
@@ -35,10 +36,18 @@ pub(super) struct Watched {
     pub(super) hidden: Hidden,
     /// Tables that have joined the identity, and whose existing rows are not in the stream.
     pub(super) fresh: Vec<Name>,
+    /// An end of the log that the stream has not reached yet.
+    pub(super) log_end: Option<LogEnd>,
     /// Tables that have joined without a snapshot, by id.
     unread: HashMap<u32, Name>,
     /// The ids of the tables whose changes came under a name that is not captured.
     passed_over: HashSet<u32>,
+}
+
+/// The end that the server's log had at some time. A stream that reaches it has all changes up to that time.
+pub(super) struct LogEnd {
+    pub(super) lsn: i64,
+    pub(super) time_ms: i64,
 }
 
 impl Watched {
@@ -114,7 +123,11 @@ impl Watch<'_> {
                 let layouts = hidden::layouts(&mut connection, capture, &found.published_ids()).await?;
                 self.shared.lock().hidden.check_all(capture, &layouts)?;
             }
+            let time_ms = jiff::Timestamp::now().as_millisecond();
+            let end = connection.query(&format!("SELECT {LOG_END}")).await?.pop();
+            let end = end.and_then(|row| row.text(0).parse().ok()).map(|lsn| LogEnd { lsn, time_ms });
             let watched = &mut *self.shared.lock();
+            watched.log_end = watched.log_end.take().or(end);
             membership::warn_of_attachments(capture, &watched.identity, &found);
             for name in watched.identity.adopt_tables(&found, |name| capture.may_follow(name)) {
                 let Chosen { id, is_implied, is_rewritten, .. } = found.tables[&name];
@@ -155,6 +168,7 @@ pub(super) fn warn_of_stopped(capture: &Capture, identity: &Identity) {
     // Subjects are shown in their order, and the blank puts this one first.
     const SUBJECT: &str = " stopped tables";
     let reasons = Vec::from_iter(identity.stop_reasons());
+    capture.common.coverage.set_stopped_tables(reasons.len());
     if reasons.is_empty() {
         return capture.warnings.clear(SUBJECT);
     }

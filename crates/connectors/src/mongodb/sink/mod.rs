@@ -19,7 +19,7 @@ use self::transaction::{Session, Transaction};
 pub(super) use self::write::Format;
 use self::write::Write;
 use super::connection::{Connection, documents, strings};
-use super::failure::{Failure, NAMESPACE_EXISTS, UNAUTHORIZED, WRITE_CONFLICT};
+use super::failure::{Failure, INVALID_OPTIONS, NAMESPACE_EXISTS, UNAUTHORIZED, WRITE_CONFLICT};
 use super::server::Server;
 use super::to_bson::Timestamps;
 use super::{FENCES, choice, chosen, is_set_to};
@@ -106,8 +106,11 @@ impl Writer for Sink {
             Some(connection) => connection,
             None => self.server.connect().await?.connection,
         };
+        let mut statements_max = writes.len().max(1);
         let outcome = loop {
-            match self.commit(&mut connection, records, &writes).await {
+            match self.commit(&mut connection, records, &writes, statements_max).await {
+                // A write that moves its document to another shard must be the only one of its command.
+                Err(failure) if failure.is(INVALID_OPTIONS) && statements_max > 1 => statements_max = 1,
                 Err(failure) if failure.is(WRITE_CONFLICT) => {
                     self.fences
                         .end_predecessors(&mut connection, &self.database, &self.session, records)
@@ -130,6 +133,7 @@ impl Sink {
         connection: &mut Connection,
         records: &[SinkRecord],
         writes: &[(String, Write)],
+        statements_max: usize,
     ) -> Result<(), Failure> {
         let runs = || writes.chunk_by(|(left, a), (right, b)| left == right && a.is_delete == b.is_delete);
         for run in runs().collect::<Vec<_>>() {
@@ -138,7 +142,8 @@ impl Sink {
         let mut transaction = Transaction::begin(&mut self.session, connection, &self.database);
         let written = async {
             self.fences.pass(&mut transaction, records).await?;
-            for run in runs().collect::<Vec<_>>() {
+            let commands = Vec::from_iter(runs().flat_map(|run| run.chunks(statements_max)));
+            for run in commands {
                 let (collection, first) = (run[0].0.as_str(), &run[0].1);
                 let statements: RawArrayBuf = run.iter().map(|(_, write)| &write.statement).collect();
                 let command = match first.is_delete {

@@ -25,7 +25,7 @@ pub(super) async fn problems(source: &Source) -> Result<Vec<Problem>, Failure> {
         }
         other => drop(other?),
     }
-    match stream::open(source, &mut primary, &Position::default()).await {
+    match stream::open(source, &mut primary, &Position::default(), None).await {
         Err(failure) if failure.is(UNAUTHORIZED) => {
             problems.push(match &source.database {
                 Some(database) => {

@@ -39,8 +39,8 @@ impl Listed {
     }
 }
 
-/// Returns the included collections in the order of their full names.
-pub(super) async fn list(source: &Source, connection: &mut Connection) -> Result<Vec<Listed>, Failure> {
+/// Returns the databases that the stream watches.
+pub(super) async fn databases(source: &Source, connection: &mut Connection) -> Result<Vec<String>, Failure> {
     let mut databases = Vec::from_iter(source.database.clone());
     if databases.is_empty() {
         let reply = connection.run("admin", rawdoc! { "listDatabases": 1, "nameOnly": true }).await?;
@@ -48,8 +48,13 @@ pub(super) async fn list(source: &Source, connection: &mut Connection) -> Result
             databases.push(database.get_str("name")?.to_owned());
         }
     }
+    Ok(databases)
+}
+
+/// Returns the included collections in the order of their full names.
+pub(super) async fn list(source: &Source, connection: &mut Connection) -> Result<Vec<Listed>, Failure> {
     let mut listed = Vec::new();
-    for database in databases {
+    for database in databases(source, connection).await? {
         if !source.collections.includes_database(&database)? {
             continue;
         }

@@ -6,10 +6,11 @@ use std::sync::{Arc, LazyLock};
 use bson::raw::cstr;
 use bson::{RawDocument, RawDocumentBuf, Timestamp};
 use klamm_connect_api::data::{Schema, SchemaAndValue, Struct, Value};
-use klamm_connect_api::{Error, SourceRecord, Warnings};
+use klamm_connect_api::{Error, SourceRecord};
 
 use super::Source;
 use super::selection::Decisions;
+use crate::capture::Topics;
 use crate::limits::MONGODB_NAMES_MAX;
 use crate::mongodb::extended_json::{self, malformed};
 use crate::mongodb::from_bson;
@@ -38,7 +39,7 @@ pub(super) struct Change<'d> {
 
 pub(super) struct Events<'s> {
     source: &'s Source,
-    warnings: Warnings,
+    topics: Topics,
     /// By `DATABASE.COLLECTION`; `None` for one that is left out.
     collections: HashMap<String, Option<Collection>>,
 }
@@ -56,8 +57,8 @@ struct Collection {
 }
 
 impl<'s> Events<'s> {
-    pub(super) fn new(source: &'s Source, warnings: Warnings) -> Self {
-        Self { source, warnings, collections: HashMap::new() }
+    pub(super) fn new(source: &'s Source) -> Self {
+        Self { source, topics: Topics::default(), collections: HashMap::new() }
     }
 
     /// Halts if another collection has the same topic, where their keys would replace each other.
@@ -96,7 +97,8 @@ impl<'s> Events<'s> {
         let name = format!("{}.{}", change.namespace.0, change.namespace.1);
         let problem = format!("the document {id:.200} of {name} cannot be expressed, because {error}");
         if self.source.tolerates_documents {
-            self.warnings.set(&format!("{name} skipped"), &format!("{problem}; it was skipped"));
+            let place = format!("{} {id}", change.time);
+            self.source.coverage.open_gap(&name, &place, &format!("{problem}; it was skipped"));
             return Ok(());
         }
         Err(Error::halt(format!(
@@ -108,17 +110,17 @@ impl<'s> Events<'s> {
         let name = format!("{database}.{collection}");
         if !self.collections.contains_key(&name) {
             if self.collections.len() >= MONGODB_NAMES_MAX {
-                self.collections.clear();
+                (self.collections, self.topics) = Default::default();
             }
             let is_included = self.source.collections.includes(database, collection)?;
             let new = is_included.then(|| Collection::new(&self.source.prefix, &name));
             if let Some(new) = &new
-                && let Some(other) = self.collections.values().flatten().find(|it| it.topic == new.topic)
+                && let Err(owner) = self.topics.claim(&new.topic, &name)
             {
                 return Err(Error::halt(format!(
-                    "{name} and {} would share the topic {}; leave one out with collection.exclude.list, and give it \
+                    "{name} and {owner} would share the topic {}; leave one out with collection.exclude.list, and give it \
                      a connector with another topic.prefix",
-                    other.name, new.topic
+                    new.topic
                 )));
             }
             self.collections.insert(name.clone(), new);
@@ -217,7 +219,7 @@ mod tests {
         ];
         let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned()));
         let source = Source::new(&Config::new(Source::config(), settings.into()).unwrap()).unwrap();
-        let mut events = Events::new(&source, Warnings::default());
+        let mut events = Events::new(&source);
         assert!(events.includes(("shop", "订单")).unwrap());
         assert!(!events.includes(("shop", "商品")).unwrap());
         assert!(events.includes(("shop", "客户")).unwrap_err().is_halt());

@@ -12,7 +12,9 @@ mod events;
 mod history;
 mod position;
 mod selection;
+mod shards;
 mod stream;
+mod unwanted;
 
 use std::time::Duration;
 
@@ -24,9 +26,11 @@ use self::events::Events;
 use self::history::{History, halt};
 use self::position::Position;
 use self::selection::{Collections, Fields};
+use self::unwanted::Unwanted;
 use super::failure::{CANNOT_RESUME, Failure};
 use super::server::{Primary, Server};
 use super::{choice, is_set_to};
+use crate::capture::Coverage;
 use crate::limits::MONGODB_RECONNECTS_MAX;
 
 const RECONNECT_PAUSE: Duration = Duration::from_millis(500);
@@ -38,6 +42,7 @@ pub(super) struct Source {
     database: Option<String>,
     collections: Collections,
     fields: Fields,
+    coverage: Coverage,
     takes_copy: bool,
     has_pre_images: bool,
     has_post_images: bool,
@@ -54,6 +59,7 @@ struct Task<'s> {
     outbox: Outbox,
     warnings: Warnings,
     events: Events<'s>,
+    unwanted: Unwanted,
     /// Moves only with the records before it: nothing that may fail lies between a change of it and `send`.
     position: Position,
     /// Connections that failed since the last progress.
@@ -84,6 +90,7 @@ impl Reader for Source {
         .fold(Server::config(), ConfigDef::define)
         .and(Collections::config())
         .and(Fields::config())
+        .and(Coverage::config())
     }
 
     fn new(config: &Config) -> Result<Self, Error> {
@@ -97,6 +104,7 @@ impl Reader for Source {
             database,
             collections: Collections::new(config)?,
             fields: Fields::new(config)?,
+            coverage: Coverage::new(config)?,
             takes_copy: is_set_to(config, "snapshot.mode", "initial")?,
             has_pre_images: !is_set_to(config, "capture.mode", "change_streams_update_full")?,
             has_post_images: is_set_to(config, "capture.mode.full.update.type", "post_image")?,
@@ -111,15 +119,16 @@ impl Reader for Source {
         Ok(check::problems(&self).await?)
     }
 
-    async fn run(self, context: SourceTaskContext, outbox: Outbox) -> Result<(), Error> {
+    async fn run(mut self, context: SourceTaskContext, outbox: Outbox) -> Result<(), Error> {
+        self.coverage.load(&context).await?;
         let stored = context.offset(&self.partition()).await?;
         let position = stored.as_ref().map(Position::from_offset).transpose()?.unwrap_or_default();
         let warnings = context.warnings().clone();
-        let events = Events::new(&self, warnings.clone());
-        let mut task = Task { source: &self, outbox, warnings, events, position, failures: 0 };
+        let (events, unwanted) = (Events::new(&self), Unwanted::default());
+        let mut task = Task { source: &self, outbox, warnings, events, unwanted, position, failures: 0 };
         loop {
             let mut primary = self.server.connect().await?;
-            match task.follow(&mut primary).await {
+            match Box::pin(task.follow(&mut primary)).await {
                 Ok(()) => {}
                 Err(Failure { code: Some(code), error }) if CANNOT_RESUME.contains(&code) => {
                     return Err(halt(&format!("the change stream cannot go on from its position ({error})")));
@@ -157,15 +166,17 @@ impl Task<'_> {
         history.verify(primary, &position, self.source.database.as_deref()).await?;
         // Lists of collections leave out what the user may not read. The stream needs the right to all of them,
         // so it is tried first, and no copy is stored as complete that is not.
-        let probe = stream::open(self.source, primary, &position).await?;
+        let probe = stream::open(self.source, primary, &position, None).await?;
         primary.connection.close(probe).await?;
         self.position = position;
         self.copy(primary, history.time).await?;
+        self.unwanted = Unwanted::list(self.source, &mut primary.connection).await?;
         self.stream(primary).await
     }
 
     /// Sends the records, and the position after them.
     async fn send(&mut self, mut records: Vec<SourceRecord>) -> Result<(), Error> {
+        records.extend(self.source.coverage.take_record());
         records.push(SourceRecord::offset_only(self.source.partition(), self.position.to_offset()));
         self.outbox.send(records).await
     }

@@ -58,6 +58,14 @@ impl Position {
         self.deployment.is_empty()
     }
 
+    /// Returns the second that the stream has reached. `None` for a token of an unknown form.
+    pub(super) fn reached_s(&self) -> Option<u32> {
+        let Some(token) = &self.resume_token else { return Some(self.sec) };
+        // A token's digits begin with the mark of a timestamp, and its seconds.
+        let token: serde_json::Value = serde_json::from_str(token).ok()?;
+        u32::from_str_radix(token["_data"].as_str()?.strip_prefix("82")?.get(..8)?, 16).ok()
+    }
+
     /// Returns the first time that the first copy has not seen.
     pub(super) fn start(&self) -> Timestamp {
         Timestamp { time: self.sec, increment: self.ord.saturating_add(1) }

@@ -45,7 +45,9 @@ impl Collections {
     }
 
     pub(super) fn includes(&self, database: &str, collection: &str) -> Result<bool, Error> {
-        let is_internal = collection.starts_with("system.") || collection == FENCES;
+        // `$out` and map-reduce fill a collection of their own, and then rename it to their target.
+        let is_temporary = ["tmp.agg_out.", "tmp.mr."].iter().any(|start| collection.starts_with(start));
+        let is_internal = is_temporary || collection.starts_with("system.") || collection == FENCES;
         Ok(!is_internal
             && self.includes_database(database)?
             && self.collections.includes(&format!("{database}.{collection}"))?)

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::events::Change;
 use super::history::halt;
 use super::position::{Position, malformed};
-use super::{Source, Task};
+use super::{Source, Task, shards};
 use crate::limits::{MONGODB_EVENT_BYTES_MAX, MONGODB_IDLE_INTERVAL};
 use crate::mongodb::connection::{Batch, integer};
 use crate::mongodb::extended_json;
@@ -18,11 +18,12 @@ use crate::mongodb::server::{Primary, is_writable};
 /// MongoDB 7.0, which splits events beyond 16 MiB.
 const WIRE_VERSION_SPLITS: i64 = 21;
 
-/// Opens the stream after the position. Its first batch is empty.
+/// Opens the stream after the position, with a stage that leaves events out. Its first batch is empty.
 pub(super) async fn open(
     source: &Source,
     primary: &mut Primary,
     position: &Position,
+    filter: Option<RawDocumentBuf>,
 ) -> Result<Batch, Failure> {
     // Images are not `required`, or a collection that is left out could end the stream.
     let mut options =
@@ -39,10 +40,9 @@ pub(super) async fn open(
     } else if !position.is_new() {
         options.append(cstr!("startAtOperationTime"), position.start());
     }
-    let mut stages = RawArrayBuf::from_iter([
-        rawdoc! { "$changeStream": options },
-        rawdoc! { "$unset": "updateDescription" },
-    ]);
+    let stages =
+        [Some(rawdoc! { "$changeStream": options }), filter, Some(rawdoc! { "$unset": "updateDescription" })];
+    let mut stages = RawArrayBuf::from_iter(stages.into_iter().flatten());
     if primary.wire_version >= WIRE_VERSION_SPLITS {
         stages.push(rawdoc! { "$changeStreamSplitLargeEvent": {} });
     }
@@ -53,7 +53,7 @@ pub(super) async fn open(
 impl Task<'_> {
     /// Returns when the server ends the stream, which it does after its database was dropped.
     pub(super) async fn stream(&mut self, primary: &mut Primary) -> Result<(), Failure> {
-        let mut last = open(self.source, primary, &self.position).await?;
+        let mut last = self.open_filtered(primary).await?;
         let (mut fragments, mut sent_at) = (RawDocumentBuf::new(), Instant::now());
         while let Some(batch) = primary.connection.next(last, true).await? {
             let events = batch.documents()?;
@@ -69,7 +69,9 @@ impl Task<'_> {
             }
             self.position.note_history(primary).await?;
             let mut records = Vec::new();
-            let outcome = self.take_batch(&events, batch.resume_token(), &mut fragments, &mut records);
+            let outcome =
+                self.take_batch(primary, &events, batch.resume_token(), &mut fragments, &mut records).await;
+            records.extend(self.source.coverage.take_record());
             // The position of an idle stream is stored too, or it would drop out of the oplog.
             if !records.is_empty() || sent_at.elapsed() >= MONGODB_IDLE_INTERVAL {
                 self.send(records).await?;
@@ -77,41 +79,62 @@ impl Task<'_> {
             }
             outcome?;
             self.failures = 0;
+            if let Some(reached_s) = self.position.reached_s() {
+                self.source.coverage.set_read_until(i64::from(reached_s) * 1000);
+            }
             last = batch;
+            if fragments.is_empty() && self.unwanted.is_worth_a_new_stream() {
+                primary.connection.close(last).await?;
+                last = self.open_filtered(primary).await?;
+            }
         }
         Ok(())
     }
 
+    async fn open_filtered(&mut self, primary: &mut Primary) -> Result<Batch, Failure> {
+        let filter = self.unwanted.take_stage(&self.position);
+        open(self.source, primary, &self.position, filter).await
+    }
+
     /// Moves the position past the events that it has made records of, also if a later one fails.
-    fn take_batch(
+    async fn take_batch(
         &mut self,
+        primary: &mut Primary,
         events: &[&RawDocument],
         end: Option<&RawDocument>,
         fragments: &mut RawDocumentBuf,
         records: &mut Vec<SourceRecord>,
     ) -> Result<(), Failure> {
         let mut done = None;
-        let outcome = events.iter().try_for_each(|event| {
-            match event.get_document("splitEvent") {
-                Err(_) => self.take(event, records)?,
-                Ok(split) => {
+        let taking = async {
+            for event in events {
+                if let Ok(split) = event.get_document("splitEvent") {
                     join(fragments, event)?;
                     if integer(split, "fragment") != integer(split, "of") {
-                        return Ok(());
+                        continue;
                     }
-                    self.take(&std::mem::take(fragments), records)?;
+                    let whole = std::mem::take(fragments);
+                    self.take(primary, &whole, records).await?;
+                } else {
+                    self.take(primary, event, records).await?;
                 }
+                done = Some(event.get_document("_id")?);
             }
-            done = Some(event.get_document("_id")?);
-            Ok(())
-        });
+            Ok::<_, Failure>(())
+        };
+        let outcome = taking.await;
         if let Some(token) = end.filter(|_| outcome.is_ok() && fragments.is_empty()).or(done) {
             self.position.resume_token = Some(extended_json::write(token.into())?);
         }
         outcome
     }
 
-    fn take(&mut self, event: &RawDocument, records: &mut Vec<SourceRecord>) -> Result<(), Failure> {
+    async fn take(
+        &mut self,
+        primary: &mut Primary,
+        event: &RawDocument,
+        records: &mut Vec<SourceRecord>,
+    ) -> Result<(), Failure> {
         let op = match event.get_str("operationType")? {
             "insert" => "c",
             "update" | "replace" => "u",
@@ -122,10 +145,21 @@ impl Task<'_> {
         };
         let namespace = namespace(event, "ns")?;
         if !self.events.includes(namespace)? {
-            return Ok(());
+            return Ok(self.unwanted.add(self.source, namespace, event.as_bytes().len())?);
         }
         let [before, after] =
             ["fullDocumentBeforeChange", "fullDocument"].map(|name| event.get_document(name).ok());
+        let mut looked_up = None;
+        if primary.replica_set.is_none() {
+            let mongos = &mut primary.connection;
+            if op == "d" && Box::pin(shards::is_move(mongos, namespace, event)).await? {
+                return Ok(());
+            }
+            if op == "u" && after.is_none() && !self.source.has_post_images {
+                looked_up = Box::pin(shards::look_up(mongos, namespace, event)).await?;
+            }
+        }
+        let after = after.or(looked_up.as_deref());
         let name = || format!("{}.{}", namespace.0, namespace.1);
         if op == "u" && after.is_none() {
             // The lookup found nothing, so an event for the document's end follows.
@@ -167,7 +201,12 @@ impl Task<'_> {
                 halt(&format!("{problem}. To go on regardless, set collection.drop.behavior=warn")).into()
             );
         }
-        self.warnings.set(&format!("{name} {kind}"), &problem);
+        let place = event.get_timestamp("clusterTime")?.to_string();
+        for (database, collection) in [Some(from), to].into_iter().flatten() {
+            if self.events.includes((database, collection))? {
+                self.source.coverage.open_gap(&format!("{database}.{collection}"), &place, &problem);
+            }
+        }
         Ok(())
     }
 }

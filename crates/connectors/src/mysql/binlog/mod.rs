@@ -15,7 +15,7 @@ pub(super) use self::event::{Begin, Event, Query, RowChange, RowsEvent, kind};
 pub(super) use self::gtid::{Gtid, GtidSet, Uuid};
 pub(super) use self::json::json_text;
 pub(super) use self::storage::Storage;
-pub(super) use self::table_map::TableMap;
+pub(super) use self::table_map::{MappedColumn, TableMap};
 use super::wire::{Connection, Cursor, Malformed, PACKET_BYTES_MAX, text};
 
 const DUMP: u8 = 0x12;

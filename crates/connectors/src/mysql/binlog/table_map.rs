@@ -62,6 +62,13 @@ impl TableMap {
         Ok(Some(map))
     }
 
+    /// Whether the columns are those in which MariaDB keeps the state of a sequence.
+    pub(crate) fn is_like_a_sequence(&self) -> bool {
+        let storages = [8, 8, 8, 8, 8, 8, 1, 8].map(|width| Storage::Integer { width });
+        self.columns.iter().map(|column| column.storage).eq(storages)
+            && self.columns.iter().all(|column| !column.is_nullable)
+    }
+
     /// Each optional field has an item for each column of some types.
     fn add(&mut self, field: u8, mut items: Cursor<'_>, is_mariadb: bool) -> Result<(), Malformed> {
         let is_meant = |storage: Storage| match (field, storage) {

@@ -43,19 +43,20 @@ pub(crate) enum Change {
     RenameTable(Name),
     /// Rows come or go without events, as with DROP PARTITION.
     MovesRows,
+    /// Rows pass between a partition and this other table.
+    Exchanges(Name),
 }
 
 /// Reads one clause. `None` if it may change columns in a way that is not known here.
 pub(super) fn clause(mut tokens: Tokens<'_>, changes: &mut Vec<Change>) -> Option<()> {
     if tokens.is_at(&["ADD SYSTEM VERSIONING", "DROP SYSTEM VERSIONING"]) {
         return None;
-    } else if tokens.eat_any(&[
-        "DROP PARTITION",
-        "TRUNCATE PARTITION",
-        "EXCHANGE PARTITION",
-        "CONVERT PARTITION",
-    ]) || tokens.eat_any(&["CONVERT TABLE", "DISCARD", "IMPORT"])
-    {
+    } else if tokens.is_at(&["EXCHANGE PARTITION", "CONVERT PARTITION", "CONVERT TABLE"]) {
+        while !tokens.eat("TABLE") {
+            tokens.next()?;
+        }
+        changes.push(Change::Exchanges(tokens.table()?));
+    } else if tokens.eat_any(&["DROP PARTITION", "TRUNCATE PARTITION", "DISCARD", "IMPORT"]) {
         changes.push(Change::MovesRows);
     } else if tokens.eat("ADD") {
         add(tokens, changes)?;
@@ -65,7 +66,7 @@ pub(super) fn clause(mut tokens: Tokens<'_>, changes: &mut Vec<Change>) -> Optio
         let renames = tokens.eat("CHANGE") || !tokens.eat("MODIFY");
         tokens.eat("COLUMN");
         let if_exists = tokens.eat("IF EXISTS");
-        let old = if renames { tokens.identifier()? } else { { tokens }.identifier()? };
+        let old = if renames { tokens.column()? } else { { tokens }.column()? };
         changes.push(Change::Replace { old, declared: column::column(tokens)?, if_exists });
     } else if tokens.eat("RENAME") {
         changes.push(rename(tokens)?);
@@ -107,7 +108,7 @@ fn drop(mut tokens: Tokens<'_>) -> Option<Option<Change>> {
         return Some(None);
     }
     tokens.eat("COLUMN");
-    let (if_exists, old) = (tokens.eat("IF EXISTS"), tokens.identifier()?);
+    let (if_exists, old) = (tokens.eat("IF EXISTS"), tokens.column()?);
     Some(Some(if is_index { Change::DropIndex(old) } else { Change::Drop { old, if_exists } }))
 }
 
@@ -176,9 +177,11 @@ impl Definition {
                 Change::AddKey(key)
                 | Change::Add { declared: Declared { key: Some(key), .. }, .. }
                 | Change::Replace { declared: Declared { key: Some(key), .. }, .. } => table.add_key(key)?,
-                Change::Charset { converts: true, .. } => {
+                Change::Charset { name, converts: true } => {
+                    // Another clause may give the table another default.
+                    let charset = if name == "default" { database_charset } else { Some(name) };
                     let columns = table.columns.iter_mut().filter(|column| column.has_text());
-                    columns.for_each(|column| column.charset.clone_from(&table.charset));
+                    columns.for_each(|column| column.charset = charset.cloned());
                 }
                 _ => {}
             }
@@ -254,7 +257,7 @@ impl Definition {
                 }
                 Change::AddKey(Key { index, .. }) | Change::DropIndex(index)
                     if self.key_index == "PRIMARY" && !index.eq_ignore_ascii_case("PRIMARY") => {}
-                Change::RenameIndex { .. } | Change::MovesRows => {}
+                Change::RenameIndex { .. } | Change::MovesRows | Change::Exchanges(_) => {}
                 _ => return None,
             }
         }

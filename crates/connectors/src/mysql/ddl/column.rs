@@ -69,13 +69,14 @@ pub(super) fn key_columns(mut tokens: Tokens<'_>) -> Option<Vec<String>> {
 }
 
 pub(super) fn column(mut tokens: Tokens<'_>) -> Option<Declared> {
-    let name = tokens.identifier()?;
+    let name = tokens.column()?;
     let is_serial = tokens.is_at(&["SERIAL"]);
     let mut declared = Declared { column: data_type(&mut tokens, name)?, key: None, position: None };
     if is_serial {
         make_serial(&mut declared);
     }
-    while !tokens.is_empty() {
+    // No comma stands between the last clause and the partitioning.
+    while !tokens.is_empty() && !tokens.is_at(&["PARTITION BY"]) {
         attribute(&mut tokens, &mut declared)?;
     }
     Some(declared)

@@ -6,11 +6,13 @@
 mod alter;
 mod column;
 mod tokens;
+mod writes;
 
 pub(super) use self::alter::Change;
 pub(super) use self::column::NOW;
 pub(super) use self::tokens::Session;
-use self::tokens::{Token, Tokens};
+use self::tokens::Tokens;
+pub(super) use self::writes::Target;
 use crate::capture::Name;
 
 #[derive(Debug, Clone, PartialEq)]
@@ -31,6 +33,8 @@ pub(super) enum Statement {
     CreateDatabase {
         name: String,
         if_missing: bool,
+        /// It drops a database of that name first.
+        replaces: bool,
         charset: Option<String>,
     },
     AlterDatabase {
@@ -39,7 +43,7 @@ pub(super) enum Statement {
     },
     DropDatabase(String),
     /// A change of rows that was logged as a statement, with the tables that it may write itself.
-    Write(Vec<Name>),
+    Write(Vec<Target>),
     /// It is about tables, and their names could not be read.
     Unreadable,
     Other,
@@ -66,8 +70,25 @@ pub(super) fn parse(text: &str, session: &Session) -> Statement {
     statement(tokens).unwrap_or(Statement::Unreadable)
 }
 
+/// Whether a statement defines a foreign key that changes the rows of its table.
+pub(super) fn has_cascade(text: &str) -> bool {
+    has_any(text, &["ON DELETE CASCADE", "ON DELETE SET NULL", "ON UPDATE CASCADE", "ON UPDATE SET NULL"])
+}
+
+/// Whether a statement drops a table before it creates it.
+pub(super) fn replaces_table(text: &str) -> bool {
+    has_any(text, &["CREATE OR REPLACE TABLE"])
+}
+
+/// Whether one of these runs of keywords stands outside of strings and comments.
+fn has_any(text: &str, choices: &[&str]) -> bool {
+    let session = &Session::default();
+    let all = tokens::split(text, session);
+    (0..all.len()).any(|start| Tokens { rest: &all[start..], session }.is_at(choices))
+}
+
 fn statement(mut tokens: Tokens<'_>) -> Option<Statement> {
-    Some(if tokens.eat_any(&["CREATE OR REPLACE", "CREATE"]) {
+    Some(if tokens.eat("CREATE") {
         create(tokens)?
     } else if tokens.eat("ALTER") {
         alter(tokens)?
@@ -84,17 +105,18 @@ fn statement(mut tokens: Tokens<'_>) -> Option<Statement> {
     } else if tokens.eat_any(&["TRUNCATE TABLE", "TRUNCATE"]) {
         Statement::Truncate(tokens.table()?)
     } else if tokens.is_at(&["INSERT", "REPLACE", "UPDATE", "DELETE", "LOAD", "WITH", "SELECT", "DO"]) {
-        Statement::Write(written(tokens))
+        Statement::Write(writes::targets(tokens))
     } else {
         Statement::Other
     })
 }
 
 fn create(mut tokens: Tokens<'_>) -> Option<Statement> {
+    let replaces = tokens.eat("OR REPLACE");
     if tokens.eat_any(&["DATABASE", "SCHEMA"]) {
         let (if_missing, name) = (tokens.eat("IF NOT EXISTS"), tokens.database()?);
         let charset = database_charset(tokens).or_else(|| tokens.session.server_charset.clone());
-        return Some(Statement::CreateDatabase { name, if_missing, charset });
+        return Some(Statement::CreateDatabase { name, if_missing, replaces, charset });
     }
     let is_unique = tokens.eat("UNIQUE");
     tokens.eat_any(&["FULLTEXT", "SPATIAL", "VECTOR"]);
@@ -147,11 +169,13 @@ fn alter(mut tokens: Tokens<'_>) -> Option<Statement> {
         let name = if is_current { tokens.session.database.clone() } else { tokens.database()? };
         return Some(Statement::AlterDatabase { name, charset: database_charset(tokens) });
     }
+    // With IGNORE, the rows that do not fit a new key are deleted.
+    let deletes_rows = tokens.is_at(&["IGNORE", "ONLINE IGNORE"]);
     while tokens.eat_any(&["ONLINE", "IGNORE"]) {}
     if !tokens.eat_any(&["TABLE IF EXISTS", "TABLE"]) {
         return Some(Statement::Other);
     }
-    let (name, mut changes) = (tokens.table()?, Vec::new());
+    let (name, mut changes) = (tokens.table()?, Vec::from_iter(deletes_rows.then_some(Change::MovesRows)));
     skip_wait(&mut tokens);
     let mut is_understood = true;
     for clause in tokens.list() {
@@ -189,18 +213,4 @@ fn database_charset(tokens: Tokens<'_>) -> Option<String> {
     changes
         .into_iter()
         .find_map(|change| if let Change::Charset { name, .. } = change { Some(name) } else { None })
-}
-
-/// Returns every name that stands before the statement's values or conditions. Keywords are among them, which does
-/// no harm.
-fn written(mut tokens: Tokens<'_>) -> Vec<Name> {
-    let (mut names, is_insert) = (Vec::new(), tokens.is_at(&["INSERT", "REPLACE"]));
-    while !tokens.is_empty() && !tokens.is_at(&["SELECT", "VALUES", "SET", "WHERE"]) {
-        match tokens.rest.first() {
-            Some(Token::Word(_) | Token::Quoted(_)) => names.extend(tokens.table()),
-            Some(Token::Sign('(')) if is_insert => break,
-            _ => tokens.skip(),
-        }
-    }
-    names
 }

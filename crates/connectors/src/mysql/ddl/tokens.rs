@@ -139,6 +139,15 @@ impl<'a> Tokens<'a> {
         self.next().map(|_| name.clone())
     }
 
+    /// Reads a column's name, before which MariaDB allows that of its table.
+    pub(super) fn column(&mut self) -> Option<String> {
+        let mut name = self.identifier()?;
+        while self.sign('.') {
+            name = self.identifier()?;
+        }
+        Some(name)
+    }
+
     pub(super) fn database(&mut self) -> Option<String> {
         self.identifier().map(|name| if self.session.folds_names { name.to_lowercase() } else { name })
     }

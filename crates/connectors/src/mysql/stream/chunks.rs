@@ -7,21 +7,22 @@ use klamm_connect_api::data::Value;
 use tokio::time::Instant;
 
 use super::Stream;
+use super::visibility::Range;
 use crate::capture::{Backlog, Change, Job, Name, Op, Phase, Signal, Window};
-use crate::limits::EVENT_BATCH_BYTES;
+use crate::limits::{CHUNK_LOCK_TIMEOUT, CHUNK_RETRY_PAUSE, EVENT_BATCH_BYTES};
 use crate::mysql::binlog::{Gtid, Place};
-use crate::mysql::cut;
 use crate::mysql::settings::{Origin, stop_subject};
 use crate::mysql::table::{KeyText, Table, dotted};
 use crate::mysql::wire::Rows;
 
+/// The pause after a chunk has waited for the stream or for a transaction.
 const RETRY: Duration = Duration::from_secs(1);
 
 pub(super) struct Chunks {
     pub(super) backlog: Backlog,
     open: Option<Chunk>,
     /// The end and the GTID of the last transaction that was streamed.
-    committed: (Place, Option<Gtid>),
+    pub(super) committed: (Place, Option<Gtid>),
     /// The earliest time for the next chunk, after one has failed.
     retry_at: Option<Instant>,
     /// A stopped table goes on, so its id means something else after this transaction.
@@ -86,6 +87,7 @@ impl Stream<'_> {
             }
         });
         self.note_jobs(&before);
+        self.capture.common.coverage.set_stopped_tables(self.position.stopped.len());
         Ok(())
     }
 
@@ -120,6 +122,10 @@ impl Stream<'_> {
             if self.position.stopped.remove(&dotted(&job.table)).is_some() {
                 self.capture.warnings.clear(&stop_subject(&dotted(&job.table)));
                 self.chunks.has_resumed = true;
+                let coverage = &self.capture.common.coverage;
+                let reason = "it was stopped, and the rows that were deleted meanwhile have no events";
+                coverage.open_gap_now(&dotted(&job.table), reason);
+                coverage.set_stopped_tables(self.position.stopped.len());
             }
         }
         self.chunks.read_again();
@@ -155,6 +161,11 @@ impl Stream<'_> {
     async fn open_chunk(&mut self, job: &Job) -> Result<(), Error> {
         let (name, warnings) = (dotted(&job.table), &self.capture.warnings);
         let subject = format!("snapshot of {name}");
+        if self.catalog.tables.contains_key(&job.table) {
+            self.claim_topic(&job.table)?;
+        }
+        let timeout_s = CHUNK_LOCK_TIMEOUT.as_secs();
+        self.database.connection.query(&format!("SET SESSION lock_wait_timeout = {timeout_s}")).await?;
         let is_wanted =
             self.catalog.tables.contains_key(&job.table) && !self.position.stopped.contains_key(&name);
         let read = if is_wanted {
@@ -164,20 +175,28 @@ impl Stream<'_> {
         };
         let was_refused = self.database.connection.error_code != 0;
         self.database.connection.query("ROLLBACK").await?;
+        self.database.connection.query("SET SESSION lock_wait_timeout = DEFAULT").await?;
         match read {
             Ok(chunk) => {
                 warnings.clear(&subject);
                 (self.chunks.open, self.chunks.retry_at) = (Some(chunk), None);
             }
             Err(error) if error.is_data() => {
-                warnings.set(&subject, &format!("the snapshot of {name} is given up: {error}"));
+                let message = format!("the snapshot of {name} is given up: {error}");
+                if is_wanted {
+                    warnings.clear(&subject);
+                    self.capture.common.coverage.open_gap_now(&name, &message);
+                } else {
+                    warnings.set(&subject, &message);
+                }
                 self.chunks.backlog.advance(None);
                 self.batch.has_new_backlog = true;
             }
             Err(error) if was_refused || error.is_retriable() => {
                 warnings.set(&subject, &format!("the snapshot of {name} waits: {error}"));
                 self.chunks.backlog.postpone();
-                self.chunks.retry_at = Some(Instant::now() + RETRY);
+                self.chunks.retry_at =
+                    Some(Instant::now() + if was_refused { CHUNK_RETRY_PAUSE } else { RETRY });
             }
             Err(error) => return Err(error),
         }
@@ -185,6 +204,8 @@ impl Stream<'_> {
     }
 
     async fn read_chunk(&mut self, job: &Job) -> Result<Chunk, Error> {
+        let is_corrected = self.check(&job.table).await?;
+        self.forget_mappings(is_corrected);
         let definition = self.current_definition(&job.table).await?;
         let definition = definition
             .ok_or_else(|| Error::retriable("the stream has not reached the table's last change"))?;
@@ -193,13 +214,10 @@ impl Stream<'_> {
         if table.key.is_empty() {
             return Err(Error::data("chunks need a primary key, or a unique key without NULLs"));
         }
-        let (locking, limit) = (self.see_stream().await?, self.capture.common.chunk_rows);
+        let (Range { query, last_key }, limit) =
+            (self.see_stream(&table, job).await?, self.capture.common.chunk_rows);
         let connection = &mut self.database.connection;
-        let rows = Rows::select(
-            connection,
-            &format!("{} LIMIT {limit}{locking}", table.select(job.filter.as_deref(), &job.after)),
-        )
-        .await?;
+        let rows = Rows::select(connection, &format!("{query} LIMIT {limit}")).await?;
         let (mut places, mut found, mut bytes, mut last) = (table.places(&rows), Vec::new(), 0, None);
         while let Some(packet) = rows.next(connection).await? {
             match places
@@ -214,44 +232,14 @@ impl Stream<'_> {
             }
             (bytes, last) = (bytes + packet.len(), Some(packet));
         }
-        // The server's table may be newer than the stream's, or the user may yet mend the value.
-        let (places, mut after) = (places.map_err(|error| Error::retriable(error.to_string()))?, None);
+        // The server's table may be newer than the stream's, or the user may yet fix the value.
+        let (places, mut after) = (places.map_err(|error| Error::retriable(error.to_string()))?, last_key);
         if let Some(last) = last.filter(|_| found.len() == limit || bytes >= EVENT_BATCH_BYTES) {
             let key = table.key_text(&rows, &places, &last);
             after =
                 Some(key.ok_or_else(|| Error::retriable("a value of its key does not fit its definition"))?);
         }
         Ok(Chunk { table, window: Window::new(found), after, end: self.database.end().await? })
-    }
-
-    /// Makes sure that the next query sees all that was streamed: the binlog has a transaction before it commits.
-    /// Returns the clause that the query needs for that.
-    async fn see_stream(&mut self) -> Result<&'static str, Error> {
-        let (place, last) = &self.chunks.committed;
-        let gtids =
-            self.position.gtids.as_ref().map(ToString::to_string).or(last.as_ref().map(ToString::to_string));
-        let has_seen = match gtids {
-            _ if self.database.is_mariadb() => {
-                cut::begin_on_mariadb(&mut self.database).await?.rank() >= place.rank()
-            }
-            Some(gtids) => {
-                self.database
-                    .connection
-                    .first(&format!("SELECT WAIT_FOR_EXECUTED_GTID_SET('{gtids}', 1)"))
-                    .await?
-                    == ["0"]
-            }
-            // Such a transaction still locks its rows. A query that never waits cannot be a part of a deadlock.
-            None => {
-                self.database.connection.query("SET TRANSACTION ISOLATION LEVEL READ COMMITTED").await?;
-                return Ok(" FOR SHARE NOWAIT");
-            }
-        };
-        if has_seen {
-            Ok("")
-        } else {
-            Err(Error::retriable("the server has not yet committed what it has logged"))
-        }
     }
 }
 

@@ -1,11 +1,16 @@
 //! Follows the binlog: it frames events into transactions, moves the position on, and sends batches.
 //!
-//! `rows.rs` handles the rows of a transaction, `statements.rs` its statements, `xa.rs` transactions that are decided
-//! later, and `chunks.rs` the snapshots beside the stream.
+//! `rows.rs` handles the rows of a transaction, `statements.rs` its statements, `rollback.rs` the rows that it undoes,
+//! and `xa.rs` transactions that are decided later. `definitions.rs` finds the columns of rows, and `losses.rs` the
+//! rows that come or go without events. `chunks.rs` and `visibility.rs` read the snapshots beside the stream.
 
 mod chunks;
+mod definitions;
+mod losses;
+mod rollback;
 mod rows;
 mod statements;
+mod visibility;
 mod xa;
 
 use std::collections::HashMap;
@@ -15,6 +20,8 @@ use klamm_connect_api::{Context, Error, Outbox, SourceRecord};
 use tokio::time::{Instant, timeout};
 
 use self::chunks::Chunks;
+use self::definitions::Checks;
+use self::rollback::Mark;
 use self::rows::Mapping;
 use self::xa::{Held, Prepared};
 use super::binlog::{Begin, Event, Gtid, GtidSet, Log, Place, kind};
@@ -24,7 +31,7 @@ use super::identity;
 use super::position::{Position, RowCounts};
 use super::settings::{Capture, Origin, halt};
 use super::wire::Cursor;
-use crate::capture::{Backlog, TransactionCounts};
+use crate::capture::{Backlog, Topics, TransactionCounts};
 use crate::limits::{BATCH_BYTES, BATCH_RECORDS};
 
 /// The server sends two heartbeats a second, but none while it looks for a position.
@@ -40,6 +47,8 @@ pub(super) struct Stream<'c> {
     /// The start of the open transaction, or else the end of what was read.
     position: Position,
     catalog: Catalog,
+    checks: Checks,
+    topics: Topics,
     transaction: Option<Transaction>,
     /// By the ids that the binlog gives to tables.
     mappings: HashMap<u64, Mapping>,
@@ -52,6 +61,8 @@ pub(super) struct Stream<'c> {
 }
 
 struct Batch {
+    /// The count of the batches that were sent before it.
+    number: u64,
     records: Vec<SourceRecord>,
     /// The size of the events that the records came from.
     bytes: usize,
@@ -80,8 +91,9 @@ struct Transaction {
     /// The events since BEGIN, and those that Debezium has delivered with the rows of the next.
     events: u64,
     inherited: (u64, u64),
-    /// The rows at each savepoint.
-    savepoints: HashMap<String, RowCounts>,
+    /// Its state at BEGIN, and at each savepoint.
+    start: Option<Mark>,
+    savepoints: HashMap<String, Mark>,
     counts: TransactionCounts,
     /// The events of an XA transaction, which wait for its decision.
     held: Option<Held>,
@@ -120,8 +132,16 @@ impl<'c> Stream<'c> {
         let gtids_from = if lacks_gtids { Some(database.end().await?.rank().0) } else { None };
         let log = database.log(&position.place, position.gtids.as_ref(), capture.reading).await?;
         let (records, bytes, has_moved, has_new_definitions, has_new_backlog) = Default::default();
-        let batch = Batch { records, bytes, has_moved, has_new_definitions, has_new_backlog, sent_at: now };
-        let (transaction, mappings, prepared) = Default::default();
+        let batch = Batch {
+            number: 0,
+            records,
+            bytes,
+            has_moved,
+            has_new_definitions,
+            has_new_backlog,
+            sent_at: now,
+        };
+        let (checks, topics, transaction, mappings, prepared) = Default::default();
         let (chunks, heartbeat_due) = (Chunks::new(backlog), now);
         Ok(Self {
             capture,
@@ -130,6 +150,8 @@ impl<'c> Stream<'c> {
             outbox,
             position,
             catalog,
+            checks,
+            topics,
             transaction,
             mappings,
             prepared,
@@ -142,6 +164,7 @@ impl<'c> Stream<'c> {
 
     pub(super) async fn run(mut self) -> Result<(), Error> {
         self.obey_settings()?;
+        self.claim_topics()?;
         loop {
             if self.transaction.is_none() {
                 self.advance_chunks().await?;
@@ -151,7 +174,9 @@ impl<'c> Stream<'c> {
             } else {
                 self.database.ping().await?;
                 self.beat().await?;
-                self.flush().await?;
+                if !self.is_holding_back() {
+                    self.flush().await?;
+                }
                 if self.transaction.is_none() && self.chunks.is_due() {
                     continue;
                 }
@@ -163,7 +188,10 @@ impl<'c> Stream<'c> {
             let event = event.context("the binlog cannot be read")?;
             match self.on_event(event.ok_or_else(|| Error::new("the database has ended the binlog"))?).await {
                 // No restart follows, so the changes before the fault are delivered now.
-                Err(error) if error.is_halt() => return self.flush().await.and(Err(error)),
+                Err(error) if error.is_halt() => {
+                    self.drop_unsent_transaction();
+                    return self.flush().await.and(Err(error));
+                }
                 handled => handled?,
             }
             self.flush_if_full().await?;
@@ -198,6 +226,11 @@ impl<'c> Stream<'c> {
             )));
         } else if self.transaction.is_none() {
             self.pass(&event)?;
+            // The server sends a heartbeat only at the end of its binlog.
+            if [kind::HEARTBEAT, kind::HEARTBEAT_2].contains(&event.kind) {
+                self.capture.common.coverage.set_read_until(jiff::Timestamp::now().as_millisecond());
+                Box::pin(self.check_deferred()).await?;
+            }
         }
         if let Some(transaction) = self.transaction.as_mut().filter(|it| it.is_open) {
             transaction.events += u64::from(![kind::HEARTBEAT, kind::HEARTBEAT_2].contains(&event.kind));
@@ -238,7 +271,9 @@ impl<'c> Stream<'c> {
         let is_inherited = self.position.place.file == place.file && self.position.place.pos == event.start;
         let inherited = self.position.inherited.filter(|_| is_inherited);
         let held = is_xa.then(|| Held::new(Place { pos: event.start, ..place.clone() }));
+        let start = self.mark(event);
         let transaction = self.transaction(event);
+        transaction.start = Some(start);
         (transaction.is_open, transaction.held, transaction.inherited) =
             (true, held, inherited.unwrap_or_default());
         if common.has_transaction_metadata && !is_xa {
@@ -259,6 +294,7 @@ impl<'c> Stream<'c> {
         if let Some((gtids, gtid)) = position.gtids.as_mut().zip(transaction.gtid.as_ref()) {
             gtids.add(gtid);
         }
+        common.coverage.set_read_until(transaction.time_us(event) / 1000);
         position.partial.remove(&transaction.id);
         (position.inherited, position.time_s) = (None, event.time_s.into());
         self.chunks.note_commit(&self.log.place, transaction.gtid);
@@ -284,6 +320,7 @@ impl<'c> Stream<'c> {
         let (position, place) = (&mut self.position, &self.log.place);
         position.place.file.clone_from(&place.file);
         position.place.pos = place.pos;
+        position.snapshot_end.take_if(|end| place.rank() >= *end);
         let anchor = position.anchor.get_or_insert_default();
         anchor.0.file.clone_from(&place.file);
         (anchor.0.pos, anchor.1) = self.log.last;
@@ -310,7 +347,7 @@ impl<'c> Stream<'c> {
 
     async fn flush_if_full(&mut self) -> Result<(), Error> {
         let is_full = self.batch.records.len() >= BATCH_RECORDS || self.batch.bytes >= BATCH_BYTES;
-        if is_full { self.flush().await } else { Ok(()) }
+        if is_full && !self.is_holding_back() { self.flush().await } else { Ok(()) }
     }
 
     /// Sends the records, and behind them the offsets that hold once they are delivered.
@@ -318,6 +355,7 @@ impl<'c> Stream<'c> {
         let (common, batch) = (&self.capture.common, &mut self.batch);
         let is_due = batch.has_moved && batch.sent_at.elapsed() >= IDLE_INTERVAL;
         batch.bytes = 0;
+        batch.records.extend(common.coverage.take_record());
         if batch.records.is_empty() && !is_due && !batch.has_new_definitions && !batch.has_new_backlog {
             return Ok(());
         }
@@ -337,6 +375,7 @@ impl<'c> Stream<'c> {
         }
         records.push(SourceRecord::offset_only(common.partition(), self.position.to_offset()));
         batch.records.reserve(records.len());
+        batch.number += 1;
         (batch.has_moved, batch.sent_at) = (false, Instant::now());
         let mut sending = std::pin::pin!(self.outbox.send(records));
         loop {
@@ -347,13 +386,29 @@ impl<'c> Stream<'c> {
         }
     }
 
-    /// Leaves out a table's changes from now on, until a snapshot of it is asked for.
-    fn stop(&mut self, table: &str, reason: &str) {
+    /// Halts the task before a change that cannot be carried. If the settings say to go on, the table's changes are
+    /// left out from now on, until a snapshot of it is asked for.
+    fn stop(&mut self, table: &str, reason: &str) -> Result<(), Error> {
         if !self.position.stopped.contains_key(table) {
             let reason = format!("{reason:.300} (before {})", self.log.place);
+            self.capture.common.refuse(table, &reason)?;
             self.capture.warn_of_stop(table, &reason);
             self.position.stopped.insert(table.to_owned(), reason);
+            self.capture.common.coverage.set_stopped_tables(self.position.stopped.len());
             self.batch.has_moved = true;
         }
+        Ok(())
+    }
+
+    /// Notes that rows of a table have come or gone without events, at the stream's position.
+    fn open_gap(&self, table: &str, reason: &str) {
+        self.capture.common.coverage.open_gap(table, &self.gap_place(), reason);
+    }
+
+    /// Returns a name for the position that is the same on every server, if the server has GTIDs.
+    fn gap_place(&self) -> String {
+        self.transaction
+            .as_ref()
+            .map_or_else(|| self.log.place.to_string(), |transaction| transaction.id.clone())
     }
 }

@@ -10,9 +10,7 @@ use crate::capture::{Change, Name, Op, Phase};
 use crate::limits::MAPPINGS_MAX;
 use crate::mysql::binlog::{Event, RowChange, RowsEvent, Storage, TableMap, kind};
 use crate::mysql::definition::Definition;
-use crate::mysql::lookup;
 use crate::mysql::settings::Origin;
-use crate::mysql::snapshot::DENIED;
 use crate::mysql::table::{Table, dotted};
 use crate::mysql::wire::{Cursor, Malformed, text};
 
@@ -62,8 +60,8 @@ impl Stream<'_> {
         if self.capture.reads(&name)? && !self.position.stopped.contains_key(&dotted(&name)) {
             // The future is large and rare.
             match Box::pin(self.reader(&name, rest)).await {
-                Err(error) if error.is_data() => self.stop(&dotted(&name), &error.to_string()),
-                made => reader = Some(Arc::new(made?)),
+                Err(error) if error.is_data() => self.stop(&dotted(&name), &error.to_string())?,
+                made => reader = made?.map(Arc::new),
             }
         }
         self.mappings.insert(id, Mapping { description: description.to_vec(), reader });
@@ -77,7 +75,9 @@ impl Stream<'_> {
         }
     }
 
-    async fn reader(&mut self, name: &Name, map: Cursor<'_>) -> Result<Reader, Error> {
+    /// `None` if the rows are those of no table.
+    async fn reader(&mut self, name: &Name, map: Cursor<'_>) -> Result<Option<Reader>, Error> {
+        self.capture.claim_topic(&mut self.topics, name)?;
         let map = TableMap::parse(map, self.database.is_mariadb())?;
         let map = map.ok_or_else(|| Error::data("a column is compressed or has an unknown type"))?;
         for column in map.columns.iter().filter(|column| !column.options.is_empty()) {
@@ -85,7 +85,7 @@ impl Stream<'_> {
                 column.collation.and_then(|id| self.database.charsets.name_of(id)).map(str::to_owned);
             self.database.learn_charset(charset.as_deref()).await?;
         }
-        let mut definition = self.definition(name, &map).await?;
+        let Some(mut definition) = self.definition(name, &map).await? else { return Ok(None) };
         if let Some(logged) = Definition::of_map(&map, &self.database.charsets) {
             for (column, logged) in definition.columns.iter_mut().zip(logged.columns) {
                 (column.options, column.may_have_lost_options) = (logged.options, false);
@@ -94,66 +94,12 @@ impl Stream<'_> {
         if self.capture.includes(name)? {
             self.check_hidden(name, &definition).await?;
         }
-        Ok(Reader {
+        Ok(Some(Reader {
             table: self.database.table(name, &definition).await?,
             storages: map.columns.iter().map(|column| column.storage).collect(),
             is_published: self.capture.includes(name)?,
             is_signal: self.capture.common.is_signal_table(&name.0, &name.1),
-        })
-    }
-
-    /// Returns the definition that the rows of this map have.
-    async fn definition(&mut self, name: &Name, map: &TableMap) -> Result<Definition, Error> {
-        if let Some(known) =
-            self.catalog.definition(name).filter(|it| it.fits(map, 0, &self.database.charsets))
-        {
-            return Ok(known.clone());
-        }
-        let proven =
-            lookup::prove(&mut self.database, std::slice::from_ref(name), &self.position, &self.log.place)
-                .await;
-        if proven.is_err() && DENIED.contains(&self.database.connection.error_code) {
-            // The snapshot could not see it either. A request for a new one finds only the tables of the catalog.
-            self.catalog.tables.insert(name.clone(), None);
-            self.batch.has_new_definitions = true;
-            return Err(Error::data("the user lacks the right SELECT on it"));
-        }
-        let (proven, charsets) = (proven?.tables.remove(name).flatten(), &self.database.charsets);
-        let Some(proven) = proven else {
-            return Definition::of_map(map, charsets).ok_or_else(|| self.unproven(name));
-        };
-        // MariaDB keeps the hash of each long unique key in a column that it does not show.
-        let further = map.columns.get(proven.columns.len()..).unwrap_or_default();
-        let are_hashes = self.database.is_mariadb()
-            && further.iter().all(|it| it.storage == Storage::Integer { width: 8 });
-        if !proven.fits(map, if are_hashes { further.len() } else { 0 }, charsets) {
-            let reason = "its rows in the binlog do not fit its definition, as with system versioning or after a change \
-                          with sql_log_bin=0";
-            return Definition::of_map(map, charsets).ok_or_else(|| Error::data(reason));
-        }
-        if self.catalog.tables.insert(name.clone(), Some(proven.clone())).is_none()
-            && self.capture.includes(name)?
-        {
-            let message = format!(
-                "the table {} was unknown until its first change, as after a late GRANT, so its earlier rows have no \
-                 events; ask for a snapshot of it",
-                dotted(name)
-            );
-            self.capture.warnings.set(&format!("rows of {}", dotted(name)), &message);
-        }
-        self.batch.has_new_definitions = true;
-        Ok(proven)
-    }
-
-    fn unproven(&self, name: &Name) -> Error {
-        let set = if self.database.is_mariadb() { "SET GLOBAL" } else { "SET PERSIST" };
-        Error::halt(format!(
-            "the columns that {} had at {} cannot be proven: the binlog does not name them, and the table was changed or \
-             dropped since. `{set} binlog_row_metadata = FULL;` keeps that from happening again. To go on, name the table \
-             in table.exclude.list until the stream has passed its change; taking it out of the list then reads it anew",
-            dotted(name),
-            self.log.place
-        ))
+        }))
     }
 
     fn on_rows(&mut self, event: &Event) -> Result<(), Error> {
@@ -178,10 +124,7 @@ impl Stream<'_> {
         };
         match read {
             Ok(signals) => signals.iter().try_for_each(|row| self.on_signal(row)),
-            Err(error) => {
-                self.stop(name, &error.to_string());
-                Ok(())
-            }
+            Err(error) => self.stop(name, &error.to_string()),
         }
     }
 

@@ -105,7 +105,7 @@ impl Stream<'_> {
         }
         if held.has_rollback {
             for table in Vec::from_iter(self.transaction(event).rows.keys().cloned()) {
-                self.stop(&table, "an XA transaction has logged changes that it rolled back to a savepoint");
+                self.stop(&table, "an XA transaction has logged changes that it rolled back to a savepoint")?;
             }
         }
         Ok(())

@@ -84,6 +84,8 @@ watched = re.findall(r"\b(?:kafka|klamm|process)_\w+", Path("alerts.yml").read_t
 # These nodes have no TLS, so they declare this metric without a sample.
 CERTIFICATES = "klamm_certificate_expiry_seconds"
 watched.remove(CERTIFICATES)
+# No Connect worker runs here. The tests of change capture read its metrics.
+watched = [name for name in watched if not name.startswith("kafka_connect_")]
 page = build_opener(ProxyHandler({})).open(f"http://{targets[0]}/metrics").read().decode()
 expect("the metric of certificates", f"# TYPE {CERTIFICATES} gauge\n" in page, True)
 for text in pushed + shown + watched:

@@ -1,0 +1,210 @@
+//! What the topics have of the database: the time up to which it was read, and the gaps before that.
+//!
+//! A gap is a change that the log does not have as rows, such as a dropped table, or one that a setting has left
+//! out. It stays in the status and in the metrics, also after a restart, until a setting accepts it. A snapshot does
+//! not end it, since a snapshot has no events for deleted rows.
+//!
+//! The gaps are an offset of their own. A connector sends [`Coverage::take_record`] before the position that has
+//! passed the gap.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use klamm_connect_api::config::{Config, ConfigDef, Setting};
+use klamm_connect_api::data::{Map, Value};
+use klamm_connect_api::unstable::SourceGauges;
+use klamm_connect_api::{Error, SourceRecord, SourceTaskContext, Warnings};
+use serde::{Deserialize, Serialize};
+
+use super::Patterns;
+use crate::limits::{GAPS_MAX, GAPS_SHOWN_MAX};
+
+const ACCEPTED_IDS: &str = "gaps.accept.list";
+const ACCEPTED_TABLES: &str = "gaps.accept.tables";
+/// Stands for the table of a gap in all of them.
+pub(crate) const ALL_TABLES: &str = "all tables";
+/// Stands for the tables of the gaps beyond [`GAPS_MAX`].
+const FURTHER_TABLES: &str = "further tables";
+
+pub(crate) struct Coverage {
+    partition: Map,
+    accepted_ids: Vec<String>,
+    accepted_tables: Patterns,
+    warnings: Warnings,
+    gauges: SourceGauges,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    gaps: Vec<Gap>,
+    /// The connector stores these itself.
+    stopped_tables: usize,
+    is_unstored: bool,
+}
+
+/// This is a stored format.
+#[derive(Serialize, Deserialize)]
+struct Gap {
+    id: String,
+    table: String,
+    reason: String,
+}
+
+impl Coverage {
+    pub(crate) fn config() -> ConfigDef {
+        let list = |name, doc| Setting::list(name).default("").doc(doc);
+        ConfigDef::new()
+            .define(list(ACCEPTED_IDS, "The ids of gaps that the status need no longer show."))
+            .define(list(ACCEPTED_TABLES, "Patterns for tables whose gaps are only logged."))
+    }
+
+    pub(crate) fn new(config: &Config) -> Result<Self, Error> {
+        let prefix: String = config.get("topic.prefix")?;
+        Ok(Self {
+            partition: Map::from([("server", prefix.into()), ("part", "gaps".into())]),
+            accepted_ids: config.get(ACCEPTED_IDS)?,
+            accepted_tables: Patterns::of_setting(config, ACCEPTED_TABLES)?,
+            warnings: Warnings::default(),
+            gauges: SourceGauges::default(),
+            state: Mutex::default(),
+        })
+    }
+
+    /// Shows the stored gaps, and drops those that the settings accept.
+    pub(crate) async fn load(&mut self, context: &SourceTaskContext) -> Result<(), Error> {
+        (self.warnings, self.gauges) = (context.warnings().clone(), context.gauges().clone());
+        let stored = context.offset(&self.partition).await?;
+        let json = stored.as_ref().and_then(|offset| offset.get("gaps")).and_then(Value::as_str);
+        let mut gaps: Vec<Gap> = serde_json::from_str(json.unwrap_or("[]"))
+            .map_err(|_| Error::halt("the stored gaps are malformed; remove that offset"))?;
+        let stored_count = gaps.len();
+        gaps.retain(|gap| !self.accepts(gap));
+        let state = &mut *self.state();
+        *state = State { is_unstored: gaps.len() < stored_count, gaps, stopped_tables: 0 };
+        self.show(state);
+        Ok(())
+    }
+
+    /// Notes a gap. `place` is its position in the log, which gives it the same id when the log is read again.
+    pub(crate) fn open_gap(&self, table: &str, place: &str, reason: &str) {
+        let hash = twox_hash::XxHash3_64::oneshot(format!("{table} {place}").as_bytes());
+        let mut gap = Gap {
+            id: format!("{:010x}", hash >> 24),
+            table: table.to_owned(),
+            reason: format!("{reason:.400}"),
+        };
+        if self.accepts(&gap) {
+            return tracing::warn!("an accepted gap in {table}: {reason}");
+        }
+        let state = &mut *self.state();
+        if state.gaps.iter().any(|known| known.id == gap.id) {
+            return;
+        }
+        if state.gaps.len() >= GAPS_SHOWN_MAX {
+            tracing::warn!("gap {} in {table}: {reason}", gap.id);
+        }
+        if state.gaps.len() >= GAPS_MAX {
+            state.gaps.truncate(GAPS_MAX);
+            (gap.table, gap.reason) = (FURTHER_TABLES.to_owned(), "the worker's log names them".to_owned());
+        }
+        state.gaps.push(gap);
+        state.is_unstored = true;
+        self.show(state);
+    }
+
+    /// Notes a gap that has no position in the log.
+    pub(crate) fn open_gap_now(&self, table: &str, reason: &str) {
+        self.open_gap(table, &jiff::Timestamp::now().to_string(), reason);
+    }
+
+    /// Each stopped table counts as a gap.
+    pub(crate) fn set_stopped_tables(&self, count: usize) {
+        let state = &mut *self.state();
+        state.stopped_tables = count;
+        self.gauges.set_gaps(state.gaps.len() + count);
+    }
+
+    /// Notes that all changes before this time were read.
+    pub(crate) fn set_read_until(&self, time_ms: i64) {
+        self.gauges.set_read_until(time_ms);
+    }
+
+    /// Returns the record that stores the gaps, if they have changed.
+    pub(crate) fn take_record(&self) -> Option<SourceRecord> {
+        let state = &mut *self.state();
+        std::mem::take(&mut state.is_unstored).then(|| {
+            let json = serde_json::to_string(&state.gaps).expect("texts are JSON");
+            SourceRecord::offset_only(self.partition.clone(), Map::from([("gaps", json.into())]))
+        })
+    }
+
+    fn accepts(&self, gap: &Gap) -> bool {
+        self.accepted_ids.contains(&gap.id) || self.accepted_tables.matches(&gap.table).unwrap_or(false)
+    }
+
+    fn show(&self, state: &State) {
+        self.gauges.set_gaps(state.gaps.len() + state.stopped_tables);
+        // Subjects are shown in their order, and the blank puts these first.
+        for (index, Gap { id, table, reason }) in state.gaps.iter().take(GAPS_SHOWN_MAX).enumerate() {
+            let message = format!(
+                "gap {id} in {table}: {reason}. Bring the copies up to date, and then add {id} to {ACCEPTED_IDS}"
+            );
+            self.warnings.set(&format!(" gap {index:02}"), &message);
+        }
+        if state.gaps.len() > GAPS_SHOWN_MAX {
+            let message =
+                format!("there are further gaps; the offsets list them, and {ACCEPTED_TABLES} accepts many");
+            self.warnings.set(" gaps", &message);
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use klamm_connect_api::OffsetReader;
+
+    use super::*;
+    use crate::capture::tests::common;
+
+    /// Starts a task with these settings and the offset of this record.
+    async fn start(settings: &[(&str, &str)], stored: Option<SourceRecord>) -> (Coverage, SourceTaskContext) {
+        let offsets =
+            OffsetReader::fixed(stored.map(|record| (record.source_partition, record.source_offset)));
+        let (mut coverage, context) =
+            (common(settings).unwrap().coverage, SourceTaskContext::detached(offsets));
+        coverage.load(&context).await.unwrap();
+        (coverage, context)
+    }
+
+    #[tokio::test]
+    async fn a_gap_outlasts_restarts_until_its_id_or_its_table_is_accepted() {
+        let (first, context) = start(&[], None).await;
+        assert_eq!((context.gauges().gaps(), first.take_record()), (Some(0), None));
+        for (table, place) in [("d.t", "7"), ("d.t", "7"), ("d.t", "9"), ("d.u", "7")] {
+            first.open_gap(table, place, "it was dropped");
+        }
+        let (stored, messages) = (first.take_record(), context.warnings().messages());
+        assert_eq!((context.gauges().gaps(), messages.len()), (Some(3), 3));
+        assert_eq!(start(&[], stored.clone()).await.1.warnings().messages(), messages);
+
+        let id = messages[0].split(' ').nth(1).unwrap();
+        let (second, context) = start(&[(ACCEPTED_IDS, id), (ACCEPTED_TABLES, "d.u")], stored).await;
+        second.open_gap("d.t", "7", "the log is read again");
+        second.open_gap("d.u", "11", "it was dropped");
+        second.set_stopped_tables(2);
+        assert_eq!(context.gauges().gaps(), Some(3));
+        assert_eq!(start(&[], second.take_record()).await.1.warnings().messages(), messages[1..2]);
+    }
+
+    #[tokio::test]
+    async fn gaps_beyond_the_limit_stay_as_one() {
+        let (first, _) = start(&[], None).await;
+        (0..2 * GAPS_MAX).for_each(|place| first.open_gap("d.t", &place.to_string(), "it was truncated"));
+        let (_, context) = start(&[(ACCEPTED_TABLES, "d.t")], first.take_record()).await;
+        assert!(matches!(&context.warnings().messages()[..], [only] if only.contains(FURTHER_TABLES)));
+    }
+}
