@@ -20,6 +20,8 @@ mod points;
 mod restore;
 mod selection;
 mod store;
+#[doc(hidden)]
+pub mod unstable;
 mod users;
 mod verify;
 mod write;

@@ -40,6 +40,8 @@ mod redis;
 mod sql;
 mod text_format;
 mod transforms;
+#[doc(hidden)]
+pub mod unstable;
 mod zone;
 
 use klamm_columns::{change, logical, types};

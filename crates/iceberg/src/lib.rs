@@ -22,6 +22,8 @@ mod limits;
 mod records;
 mod sink;
 mod table;
+#[doc(hidden)]
+pub mod unstable;
 mod upkeep;
 mod waiter;
 

@@ -107,6 +107,7 @@ impl Characters {
 }
 
 /// The server's character sets, each fetched at its first use.
+#[derive(Default)]
 pub(super) struct Charsets {
     by_collation: HashMap<u16, String>,
     known: HashMap<String, Charset>,

@@ -9,6 +9,7 @@
 mod check;
 mod copy;
 mod events;
+mod fuzz;
 mod history;
 mod position;
 mod selection;

@@ -1,6 +1,7 @@
 //! The binlog as a stream of events: checksums are verified, and compressed transactions and events unpacked.
 
 mod event;
+mod fuzz;
 mod gtid;
 mod json;
 mod storage;

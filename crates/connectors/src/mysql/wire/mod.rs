@@ -40,7 +40,7 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    fn new(socket: Box<dyn Socket>) -> Self {
+    pub(super) fn new(socket: Box<dyn Socket>) -> Self {
         let (input, pieces) = Default::default();
         Self { socket, input, pieces, sequence: 0, error_code: 0, is_mariadb: false }
     }

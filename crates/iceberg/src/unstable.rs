@@ -1,0 +1,1 @@
+//! Entry points for Klamm's own fuzz targets. They may change in any release.
