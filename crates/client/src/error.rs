@@ -78,7 +78,21 @@ pub enum ConnectError {
 #[error("{0}")]
 struct AuthenticationFailure(String);
 
+/// The source of a [`ConnectError::Dial`] of a client whose task is gone.
+#[derive(Debug, thiserror::Error)]
+#[error("the tokio runtime on which this client was created has ended")]
+struct RuntimeEnded;
+
 impl ConnectError {
+    pub(crate) fn runtime_ended(broker: BrokerName) -> Self {
+        Self::Dial { broker, source: Arc::new(std::io::Error::other(RuntimeEnded)) }
+    }
+
+    pub(crate) fn is_runtime_ended(&self) -> bool {
+        let Self::Dial { source, .. } = self else { return false };
+        source.get_ref().is_some_and(|inner| inner.is::<RuntimeEnded>())
+    }
+
     /// Returns whether a certificate or a login was refused by either side, or the settings for them cannot
     /// be used.
     pub fn is_authentication(&self) -> bool {
@@ -166,7 +180,7 @@ impl RequestError {
     pub fn is_retriable(&self) -> bool {
         match self {
             Self::Connect(ConnectError::Negotiation { .. }) => false,
-            Self::Connect(error) => !error.is_authentication(),
+            Self::Connect(error) => !error.is_authentication() && !error.is_runtime_ended(),
             Self::Disconnected { .. } | Self::TimedOut { .. } => true,
             Self::Refused { code, .. } => code.is_retriable(),
             Self::Unsupported { .. } | Self::Encode { .. } | Self::Decode { .. } => false,

@@ -57,7 +57,8 @@
 //! ```
 //!
 //! [`Consumer::recv`] and [`Consumer::stream`] return one record at a time, and [`Producer::sink`] takes a
-//! stream of records. The [guides](guide) explain each client.
+//! stream of records. [`Consumer::into_partitions`] gives a stream for each partition, for work in parallel. Every
+//! error converts into [`Error`]. The [guides](guide) explain each client.
 //!
 //! Invariants:
 //! - Records of one partition are sent and delivered in order, retries included, while idempotence is on.
@@ -66,10 +67,12 @@
 //! - No request waits for ever.
 
 mod admin;
+mod any_error;
 mod assignor;
 mod backoff;
 mod classic_member;
 mod clock;
+mod close_error;
 mod cluster;
 mod compacted_log;
 mod config;
@@ -79,16 +82,21 @@ mod erased;
 mod error;
 mod group;
 mod in_flight;
+mod partitions;
 mod producer;
 mod topic_partition;
+#[doc(hidden)]
+pub mod unstable;
 
 pub use klamm_net::SecuritySettings;
 pub use klamm_protocol::{ErrorCode, Uuid};
 pub use klamm_records::{Compression, Header, Headers, Record, RecordError};
 
 pub use self::admin::*;
+pub use self::any_error::{Error, ErrorKind};
 pub use self::assignor::Assignor;
 pub use self::classic_member::{ClassicMember, Generation};
+pub use self::close_error::CloseError;
 pub use self::cluster::{Broker, Partition, Topic};
 pub use self::compacted_log::{CompactedLog, CompactedLogError, LogProgress};
 pub use self::config::{
@@ -105,6 +113,7 @@ pub use self::consumer::{
 };
 pub use self::error::{BrokerName, ConnectError, RequestError};
 pub use self::group::offsets::GroupMetadata;
+pub use self::partitions::{Ack, PartitionOptions, PartitionStream, Partitions};
 pub use self::producer::{
     Delivered, Delivery, DeliveryError, OwnedRecord, ProduceError, Producer, ProducerRecord, ProducerSink,
     SendError, TransactionError, crc32_partition_for_key, murmur2, partition_for_key,

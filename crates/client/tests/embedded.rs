@@ -10,12 +10,12 @@ use klamm_client::{
 };
 use klamm_embedded::Broker;
 
-fn producer(broker: &Broker, settings: &[(&str, &str)]) -> Producer {
+pub(crate) fn producer(broker: &Broker, settings: &[(&str, &str)]) -> Producer {
     let all = [&[("bootstrap.servers", broker.bootstrap_servers())], settings].concat();
     Producer::new(ProducerConfig::from_properties(all).unwrap()).unwrap()
 }
 
-fn consumer(broker: &Broker, settings: &[(&str, &str)]) -> Consumer {
+pub(crate) fn consumer(broker: &Broker, settings: &[(&str, &str)]) -> Consumer {
     let usual = [
         ("bootstrap.servers", broker.bootstrap_servers()),
         ("group.id", "test"),
@@ -25,7 +25,7 @@ fn consumer(broker: &Broker, settings: &[(&str, &str)]) -> Consumer {
     Consumer::new(ConsumerConfig::from_properties([&usual, settings].concat()).unwrap()).unwrap()
 }
 
-fn member(broker: &Broker) -> Consumer {
+pub(crate) fn member(broker: &Broker) -> Consumer {
     let member = consumer(broker, &[]);
     member.subscribe(["t"]).unwrap();
     member

@@ -3,6 +3,7 @@
 //! All connections of a client share one token. A login fetches the next one once most of its life has
 //! passed; while the identity provider is down, the old one is used until it expires.
 
+use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use base64::Engine;
@@ -32,6 +33,8 @@ enum Source {
     /// Read for each login, since another program renews it.
     File(Endpoint),
     Held(HeldToken),
+    /// Asked for each login.
+    Provider(Arc<dyn Fn() -> BoxFuture<'static, Result<String, String>> + Send + Sync>),
     Unsecured(UnsecuredLogin),
 }
 
@@ -51,9 +54,10 @@ struct Token {
 
 impl Tokens {
     pub(crate) fn new(settings: &SecuritySettings, module: &LoginModule) -> Result<Self, SettingError> {
-        if let Some(token) = settings.held_token() {
+        let held = settings.held_token().cloned().map(Source::Held);
+        if let Some(source) = held.or_else(|| settings.token_provider().map(Source::Provider)) {
             let extensions = module.options_under("extension_").into_iter().collect();
-            return Ok(Self { source: Source::Held(token.clone()), extensions });
+            return Ok(Self { source, extensions });
         }
         let unsecured = module.options_under("unsecuredLogin");
         let source = match Endpoint::new(settings, URL)? {
@@ -88,6 +92,9 @@ impl Authenticator for Tokens {
                 Source::Grant(grant) => grant.token().await?,
                 Source::File(endpoint) => endpoint.get().await?,
                 Source::Held(token) => token.get(),
+                Source::Provider(provide) => provide().await.map_err(|reason| {
+                    LoginError::Unavailable(format!("the token provider failed: {reason}"))
+                })?,
                 Source::Unsecured(login) => login.token(now_ms()),
             };
             Ok(crate::begin(&Login::OauthBearer { token, extensions: self.extensions.clone() }, ""))

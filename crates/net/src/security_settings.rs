@@ -2,8 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::panic::AssertUnwindSafe;
 use std::str::FromStr;
 use std::sync::{Arc, PoisonError, RwLock};
+
+use crate::network::BoxFuture;
 
 /// Names and values of security settings. `{:?}` prints only the names, since values include passwords and
 /// keys.
@@ -14,7 +17,28 @@ pub struct SecuritySettings(Parts);
 struct Parts {
     texts: BTreeMap<String, String>,
     token: Option<HeldToken>,
+    provider: Option<TokenProvider>,
 }
+
+/// Returns an OAuth token, or why there is none.
+type ProvideToken = Arc<dyn Fn() -> BoxFuture<'static, Result<String, String>> + Send + Sync>;
+
+/// Only clones are equal. The settings were released as unwind safe, and a function does not say whether it is.
+struct TokenProvider(AssertUnwindSafe<ProvideToken>);
+
+impl Clone for TokenProvider {
+    fn clone(&self) -> Self {
+        Self(AssertUnwindSafe(Arc::clone(&self.0.0)))
+    }
+}
+
+impl PartialEq for TokenProvider {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0.0, &other.0.0)
+    }
+}
+
+impl Eq for TokenProvider {}
 
 /// An OAuth token that the program obtains and renews itself. Clones share it, and only they are equal.
 #[doc(hidden)]
@@ -47,6 +71,18 @@ impl SecuritySettings {
     #[doc(hidden)]
     pub fn held_token(&self) -> Option<&HeldToken> {
         self.0.token.as_ref()
+    }
+
+    /// Makes OAUTHBEARER ask this function for the token of each login, whatever source the texts name.
+    #[doc(hidden)]
+    pub fn set_token_provider(&mut self, provider: ProvideToken) {
+        self.0.provider = Some(TokenProvider(AssertUnwindSafe(provider)));
+    }
+
+    /// Returns the function of [`Self::set_token_provider`].
+    #[doc(hidden)]
+    pub fn token_provider(&self) -> Option<ProvideToken> {
+        self.0.provider.as_ref().map(|provider| Arc::clone(&provider.0.0))
     }
 
     /// Returns a value; `None` if it is unset or empty.

@@ -142,6 +142,12 @@ impl Admin {
         Self { cluster: Cluster::new(config.client) }
     }
 
+    /// Returns the latest failure of a broker's address that has not answered since. The client retries by
+    /// itself; this tells a health check or a time-out why it waits.
+    pub fn last_error(&self) -> Option<RequestError> {
+        self.cluster.last_error()
+    }
+
     pub(crate) fn over(cluster: Arc<Cluster>) -> Self {
         Self { cluster }
     }

@@ -29,7 +29,7 @@ use self::outage::Outage;
 use crate::backoff::Backoff;
 use crate::clock::now_ms;
 use crate::config::ClientConfig;
-use crate::connection::{Connection, SecurityCache};
+use crate::connection::{Connection, SecurityCache, Troubles};
 use crate::erased::erased;
 use crate::error::{BrokerName, ConnectError, RequestError};
 
@@ -71,6 +71,7 @@ pub(crate) struct Cluster {
     turn: Turn,
     coordinators: ArcSwap<Coordinators>,
     outage: Outage,
+    troubles: Arc<Troubles>,
 }
 
 impl Cluster {
@@ -89,6 +90,7 @@ impl Cluster {
             turn: Turn::default(),
             coordinators: ArcSwap::default(),
             outage: Outage::default(),
+            troubles: Arc::default(),
         })
     }
 
@@ -123,6 +125,21 @@ impl Cluster {
 
     async fn connect_to(&self, key: NodeKey, id: i32) -> Result<Connection, ConnectError> {
         self.connect(key, self.name_of(id)?).await
+    }
+
+    async fn open(&self, name: BrokerName) -> Result<Connection, ConnectError> {
+        Connection::open(&*self.network, name, &self.config, &self.security, &self.troubles).await
+    }
+
+    /// Returns the latest failure of an address that has not answered since.
+    pub(crate) fn last_error(&self) -> Option<RequestError> {
+        self.troubles.last()
+    }
+
+    /// Returns the first bootstrap address, for errors that concern no broker in particular.
+    pub(crate) fn bootstrap_name(&self) -> BrokerName {
+        let (host, port) = self.config.bootstrap().first().cloned().unwrap_or_default();
+        BrokerName { id: None, host: host.into(), port }
     }
 
     fn name_of(&self, id: i32) -> Result<BrokerName, ConnectError> {
@@ -240,7 +257,7 @@ erased!(
     impl Cluster {
         /// A new connection to a broker that nobody else uses.
         pub(crate) async fn dedicated(&self, id: i32) -> Result<Connection, ConnectError> {
-            Connection::open(&*self.network, self.name_of(id)?, &self.config, &self.security).await
+            self.open(self.name_of(id)?).await
         }
 
         async fn connect(&self, key: NodeKey, name: BrokerName) -> Result<Connection, ConnectError> {
@@ -261,7 +278,7 @@ erased!(
                 return Ok(connection.clone());
             }
             tokio::time::sleep_until(slot.not_before).await;
-            match Connection::open(&*self.network, name, &self.config, &self.security).await {
+            match self.open(name).await {
                 Ok(connection) => {
                     slot.backoff.reset();
                     slot.is_refused = false;

@@ -50,6 +50,18 @@ impl<C> ConfigBuilder<C> {
         self
     }
 
+    /// Sets all these names and values, such as those of a `&HashMap<String, String>`.
+    ///
+    /// ```
+    /// # use klamm_client::*;
+    /// let settings = std::collections::HashMap::from([("linger.ms".to_owned(), "20".to_owned())]);
+    /// assert_eq!(ProducerConfig::builder("localhost:9092").set_all(&settings).build()?.linger_ms, 20);
+    /// # Ok::<_, ConfigError>(())
+    /// ```
+    pub fn set_all(self, settings: impl IntoIterator<Item = (impl AsRef<str>, impl AsRef<str>)>) -> Self {
+        settings.into_iter().fold(self, |builder, (name, value)| builder.set(name.as_ref(), value.as_ref()))
+    }
+
     /// `client.id`: the name in the brokers' logs and quotas.
     pub fn client_id(self, id: &str) -> Self {
         self.set("client.id", id)

@@ -1,5 +1,8 @@
 //! Settings of all clients: bootstrap servers, time-outs and back-off.
 
+use std::fmt::Display;
+use std::sync::Arc;
+
 use klamm_net::SecuritySettings;
 
 use super::{ConfigError, Setting, WITHOUT_EFFECT, librdkafka, parse, security, set_in};
@@ -64,6 +67,28 @@ impl ClientConfig {
     /// Settings of Kafka's own clients that every client here accepts and does not act on.
     pub fn names_without_effect() -> &'static [&'static str] {
         WITHOUT_EFFECT
+    }
+
+    /// Makes OAUTHBEARER log in with the tokens of this function, such as those of MSK IAM. It is called for each
+    /// login, so it should keep a token that is expensive to get. After an error the login is tried again.
+    ///
+    /// ```
+    /// # use klamm_client::*;
+    /// # async fn sign_token() -> std::io::Result<String> { Ok(String::new()) }
+    /// let config = ProducerConfig::builder("b-1.example:9098").set("security.protocol", "SASL_SSL");
+    /// let mut config = config.set("sasl.mechanism", "OAUTHBEARER").build()?;
+    /// config.client.set_token_provider(sign_token);
+    /// # Ok::<_, ConfigError>(())
+    /// ```
+    pub fn set_token_provider<F, E>(&mut self, provider: impl Fn() -> F + Send + Sync + 'static)
+    where
+        F: Future<Output = Result<String, E>> + Send + 'static,
+        E: Display,
+    {
+        self.security.set_token_provider(Arc::new(move || {
+            let token = provider();
+            Box::pin(async move { token.await.map_err(|error| error.to_string()) })
+        }));
     }
 
     pub(super) fn validate(&self) -> Result<(), ConfigError> {

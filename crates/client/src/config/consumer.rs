@@ -1,7 +1,7 @@
 //! The consumer's settings.
 
 use super::client::{self, HasClient};
-use super::{ClientConfig, ConfigError, Setting, librdkafka, parse, security, set_in};
+use super::{ClientConfig, ConfigError, Setting, librdkafka, parse, rack, security, set_in};
 use crate::assignor::Assignor;
 
 /// `auto.offset.reset`: where to start without a committed offset, or when it no longer exists.
@@ -179,6 +179,7 @@ const SETTINGS: &[Setting<ConsumerConfig>] = &[
         name: "allow.auto.create.topics",
         set: |c, v| parse::boolean(v).map(|v| c.allow_auto_create_topics = v),
     },
+    rack::setting(),
     Setting { name: "check.crcs", set: |c, v| parse::boolean(v).map(|v| c.check_crcs = v) },
     Setting {
         name: "enable.partition.eof",

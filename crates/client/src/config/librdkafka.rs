@@ -97,6 +97,8 @@ fn set_message_timeout(config: &mut ProducerConfig, value: &str) -> Result<(), S
         timeout_ms => timeout_ms,
     };
     config.delivery_timeout_ms = timeout_ms.into();
+    // In librdkafka the limit also covers the wait for the topic's metadata.
+    config.max_block_ms = config.max_block_ms.min(timeout_ms as u64);
     config.client.request_timeout_ms = config.client.request_timeout_ms.min((timeout_ms as u64).div_ceil(2));
     Ok(())
 }

@@ -10,6 +10,7 @@ mod consumer;
 mod librdkafka;
 mod parse;
 mod producer;
+mod rack;
 mod security;
 
 pub use builder::ConfigBuilder;
@@ -66,7 +67,8 @@ struct Setting<C> {
     set: fn(&mut C, &str) -> Result<(), String>,
 }
 
-/// Settings of the Java clients that have no meaning here, or none yet: accepted with a warning.
+/// Settings of the Java clients that have no meaning here, or none yet: accepted with a warning. A client
+/// whose own table has the name does act on it.
 const WITHOUT_EFFECT: &[&str] = &[
     "bootstrap.resolve.timeout.ms",
     "buffer.memory.allocation.strategy",
@@ -139,7 +141,11 @@ fn set_in<C>(config: &mut C, tables: &[&[Setting<C>]], name: &str, value: &str) 
         tracing::warn!(setting = name, "this setting has no effect");
         return Ok(());
     }
-    Err(ConfigError::Unknown { name: name.to_owned(), nearest: nearest(name, rows().map(|row| row.name)) })
+    // A setting of another client is no typing error, and a similar name may mean something else.
+    let is_of_other_client =
+        [ProducerConfig::names(), ConsumerConfig::names()].concat().contains(&kafka_name);
+    let nearest = nearest(name, rows().map(|row| row.name)).filter(|_| !is_of_other_client);
+    Err(ConfigError::Unknown { name: name.to_owned(), nearest })
 }
 
 /// The candidate with the smallest edit distance, if it is near enough to be a typing error.
@@ -173,6 +179,7 @@ mod tests {
     fn errors_name_what_is_wrong() {
         let cases = [
             ("linger.m", "5", "unknown setting `linger.m`; did you mean `linger.ms`?"),
+            ("session.timeout.ms", "5", "unknown setting `session.timeout.ms`"),
             ("zzz", "5", "unknown setting `zzz`"),
             ("linger.ms", "soon", "setting `linger.ms` cannot be `soon`: expected a whole number"),
             ("linger.ms", "-1", "setting `linger.ms` cannot be `-1`: expected at least 0"),

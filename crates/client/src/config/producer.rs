@@ -3,7 +3,7 @@
 use klamm_records::{Codec, Compression};
 
 use super::client::{self, HasClient};
-use super::{ClientConfig, ConfigError, Setting, librdkafka, parse, security, set_in};
+use super::{ClientConfig, ConfigError, Setting, librdkafka, parse, rack, security, set_in};
 
 /// `acks`: when a produce request counts as done.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -157,6 +157,8 @@ const SETTINGS: &[Setting<ProducerConfig>] = &[
         name: "partitioner.ignore.keys",
         set: |c, v| parse::boolean(v).map(|v| c.partitioner_ignore_keys = v),
     },
+    rack::setting(),
+    rack::PARTITIONER,
     Setting {
         name: "transactional.id",
         set: |c, v| match v {

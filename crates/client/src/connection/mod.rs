@@ -10,6 +10,7 @@ mod request_frame;
 mod security;
 mod task;
 mod throttle;
+mod trouble;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -28,6 +29,7 @@ use self::request_frame::RequestFrame;
 pub(crate) use self::security::SecurityCache;
 use self::task::Outgoing;
 use self::throttle::Throttle;
+pub(crate) use self::trouble::Troubles;
 use crate::config::ClientConfig;
 use crate::error::{BrokerName, ConnectError, RequestError};
 
@@ -48,6 +50,7 @@ struct Inner {
     timeout: Duration,
     requests: mpsc::Sender<Outgoing>,
     throttle: Throttle,
+    troubles: Arc<Troubles>,
     is_given_up: AtomicBool,
     task: Arc<TaskGuard>,
 }
@@ -88,14 +91,20 @@ impl Connection {
         broker: BrokerName,
         config: &ClientConfig,
         security: &SecurityCache,
+        troubles: &Arc<Troubles>,
     ) -> Result<Self, ConnectError> {
+        let began = Instant::now();
+        let failed = |error: ConnectError| {
+            troubles.failed(&broker, began, error.clone().into());
+            error
+        };
         let timeout = Duration::from_millis(config.connection_setup_timeout_ms);
         let security = security.get(&config.security).await;
-        let security =
-            security.map_err(|error| ConnectError::authentication(broker.clone(), error.to_string()))?;
+        let security = security
+            .map_err(|error| failed(ConnectError::authentication(broker.clone(), error.to_string())))?;
         let dialled =
             Link::dial(network, &broker.host, broker.port, &config.client_id, &security, timeout).await;
-        let link = dialled.map_err(|error| not_opened(&broker, error))?;
+        let link = dialled.map_err(|error| failed(not_opened(&broker, error)))?;
         let versions = link.versions().clone();
         let (requests, receiver) = mpsc::channel(QUEUE_MAX);
         let idle_max = Duration::from_millis(config.connections_max_idle_ms);
@@ -108,6 +117,7 @@ impl Connection {
             timeout: Duration::from_millis(config.request_timeout_ms),
             requests,
             throttle: Throttle::default(),
+            troubles: Arc::clone(troubles),
             is_given_up: AtomicBool::new(false),
             task,
         };
@@ -217,7 +227,7 @@ impl Pending {
     pub(crate) async fn response(self) -> Result<Response, RequestError> {
         let Self { connection, api, version, timeout, mut deadline, mut answer } = self;
         let broker = connection.broker().clone();
-        let throttle = &connection.inner.throttle;
+        let Inner { throttle, troubles, .. } = &*connection.inner;
         let mut answered = tokio::time::timeout_at(deadline, &mut answer).await;
         while answered.is_err()
             && let Some(later) = throttle.postpone(deadline, timeout)
@@ -225,21 +235,25 @@ impl Pending {
             deadline = later;
             answered = tokio::time::timeout_at(deadline, &mut answer).await;
         }
-        match answered {
+        let (error, began) = match answered {
             Ok(Ok(bytes)) => {
                 throttle.note(api, version, &bytes, Instant::now());
-                Ok(Response { bytes, version, broker })
+                troubles.answered(&broker);
+                return Ok(Response { bytes, version, broker });
             }
             Ok(Err(_)) => {
                 connection.inner.is_given_up.store(true, Ordering::Relaxed);
-                Err(RequestError::Disconnected { broker, api })
+                // A long poll was no failure while it waited.
+                (RequestError::Disconnected { broker, api }, Instant::now())
             }
             Err(_) => {
                 connection.close();
                 let after_ms = connection.inner.timeout.as_millis() as u64;
-                Err(RequestError::TimedOut { broker, api, after_ms })
+                (RequestError::TimedOut { broker, api, after_ms }, deadline - timeout)
             }
-        }
+        };
+        troubles.failed(connection.broker(), began, error.clone());
+        Err(error)
     }
 }
 

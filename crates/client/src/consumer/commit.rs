@@ -15,8 +15,9 @@ pub enum CommitError {
     /// Committing needs a group.
     #[error("committing needs the setting group.id")]
     NoGroup,
-    /// The coordinator refuses: mostly because the group has given the partitions to others.
-    #[error("the coordinator answered {code}{}", of(partition))]
+    /// The coordinator refuses: mostly because the group has given the partitions to others. With
+    /// `ILLEGAL_GENERATION` the consumer may have seen that by itself, without asking.
+    #[error("{}{}", refusal(*code), of(partition))]
     Refused {
         /// The coordinator's answer.
         code: ErrorCode,
@@ -26,6 +27,13 @@ pub enum CommitError {
     /// The coordinator cannot be reached.
     #[error(transparent)]
     Request(#[from] RequestError),
+}
+
+fn refusal(code: ErrorCode) -> String {
+    match code {
+        ErrorCode::ILLEGAL_GENERATION => format!("a rebalance or a seek has outdated the commit ({code})"),
+        _ => format!("the coordinator answered {code}"),
+    }
 }
 
 fn of(partition: &Option<TopicPartition>) -> String {

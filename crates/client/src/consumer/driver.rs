@@ -4,7 +4,7 @@
 //! end, for the application, or for the time something becomes due. At most one fetch per broker is on its
 //! way.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -12,10 +12,12 @@ use std::time::Duration;
 use klamm_protocol::{ErrorCode, Uuid};
 use tokio::task::JoinSet;
 
-use super::fetch::{self, FetchAnswer, FetchFailure, PartitionAnswer, fetch_failure};
+use super::fetch::{self, FetchAnswer, FetchFailure, FetchOptions, PartitionAnswer, fetch_failure};
 use super::fetch_session::{FetchSession, PartitionFetch};
 use super::group_driver::{GroupDriver, GroupEvent};
 use super::positions::{EndCheck, Fetchable, Lookup};
+use super::read_replicas::ReadReplicas;
+use super::unknown_topics::UnknownTopics;
 use super::{ConsumeError, Shared, ends, pattern};
 use crate::admin::{ListedOffset, Outcomes};
 use crate::clock::now_ms;
@@ -24,6 +26,9 @@ use crate::connection::Response;
 use crate::group::offsets::{GroupOffset, OffsetsError};
 use crate::in_flight::InFlight;
 use crate::{Admin, AdminError, RequestError, TopicPartition};
+
+/// The longest wait of a fetch while partitions are about to be resumed.
+const BRIEF_POLL_MS: i32 = 20;
 
 /// What a background step has come to.
 pub(super) enum Event {
@@ -78,14 +83,42 @@ struct Driver {
     topic_ids: BTreeMap<Arc<str>, Uuid>,
     /// Of the metadata that these were compared with.
     generation: u64,
+    /// The ids of topics that were created again. A broker that lags behind may still name one.
+    former_topic_ids: BTreeSet<Uuid>,
+    unknown_topics: UnknownTopics,
+    read_replicas: ReadReplicas,
     group: Option<GroupDriver>,
     wants_refresh: bool,
     is_refreshing: bool,
     refresh_not_before_ms: i64,
+    /// When all its topics were last looked up. Other answers in the cluster's metadata may not cover them.
+    refreshed_at_ms: i64,
+}
+
+/// Tells the readers when the task ends in any way, also with its runtime.
+struct Ending(Arc<Shared>);
+
+impl Drop for Ending {
+    fn drop(&mut self) {
+        self.0.state.lock().has_ended = true;
+        self.0.ready.notify_waiters();
+    }
 }
 
 /// Runs until the consumer is closed; leaves the group then.
-pub(super) async fn run(shared: Arc<Shared>) {
+pub(super) fn run(shared: Arc<Shared>) -> impl Future<Output = ()> {
+    // Made outside of the future, which may be dropped before its first poll.
+    let ending = Ending(Arc::clone(&shared));
+    async move {
+        let _ending = ending;
+        drive(shared).await;
+    }
+}
+
+async fn drive(shared: Arc<Shared>) {
+    if shared.config.client.rack().is_some() && shared.config.enable_partition_eof {
+        tracing::warn!("client.rack has no effect with enable.partition.eof: only leaders know the ends");
+    }
     let group = shared.config.group_id.as_ref().map(|group| GroupDriver::new(group, &shared.config));
     let mut driver = Driver {
         shared,
@@ -94,10 +127,14 @@ pub(super) async fn run(shared: Arc<Shared>) {
         nodes: BTreeMap::new(),
         topic_ids: BTreeMap::new(),
         generation: 0,
+        former_topic_ids: BTreeSet::new(),
+        unknown_topics: UnknownTopics::default(),
+        read_replicas: ReadReplicas::default(),
         group,
-        wants_refresh: false,
+        wants_refresh: true,
         is_refreshing: false,
         refresh_not_before_ms: 0,
+        refreshed_at_ms: 0,
     };
     while !driver.shared.is_closing.load(Ordering::Acquire) {
         let now = now_ms();
@@ -115,18 +152,25 @@ impl Driver {
     /// Starts what is due. Says when to look again.
     fn act(&mut self, now: i64) -> Option<i64> {
         let group_at = match &mut self.group {
-            Some(group) => group.act(&self.shared, &mut self.events, now),
+            Some(group) => {
+                // Any user of the connections may have brought new metadata, also during a rebalance.
+                group.metadata_changed(&self.shared.cluster.metadata());
+                group.act(&self.shared, &mut self.events, now)
+            }
             None => None,
         };
         self.look_up_committed(now);
         self.look_up_offsets(now);
         self.check_ends(now);
         self.fetch(now);
-        self.wants_refresh |= self.shared.cluster.is_stale();
+        self.wants_refresh |= self.unknown_topics.take_due(&self.shared.state.lock().topics, now);
         let refresh_at = self.refresh(now);
         let positions_at = self.shared.state.lock().positions.next_ms(now);
         let pattern_at = pattern::act(&self.shared, &mut self.events, now);
-        [pattern_at, group_at, refresh_at, positions_at].into_iter().flatten().min()
+        [pattern_at, group_at, refresh_at, positions_at, self.unknown_topics.due_ms()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     async fn wait(&mut self, wake_at: Option<i64>, now: i64) {
@@ -224,15 +268,28 @@ impl Driver {
         let metadata = self.shared.cluster.metadata();
         self.note_new_topics(&metadata);
         let fetchables = self.shared.state.lock().positions.fetchable(now);
-        let leader = |p: &TopicPartition| metadata.leader(&p.topic, p.partition);
-        let held_up: Vec<i32> = fetchables.full.iter().filter_map(leader).collect();
+        let replicas = &self.read_replicas;
+        let source = |partition: &TopicPartition| {
+            replicas
+                .of(partition, &metadata, now)
+                .or_else(|| metadata.leader(&partition.topic, partition.partition))
+        };
+        let held_up: Vec<i32> = fetchables.full.iter().filter_map(source).collect();
         let mut by_node: BTreeMap<i32, Vec<Fetchable>> = BTreeMap::new();
         for fetchable in fetchables.ready {
             // A leader that was followed by another one may not know it, and have less than was read already
             // (KIP-320).
             let TopicPartition { topic, partition } = &fetchable.partition;
+            let topic_id = metadata.topic(topic).map_or(Uuid::ZERO, |known| known.id);
+            if !self.shared.state.lock().positions.is_in_topic(&fetchable.partition, topic_id) {
+                match self.former_topic_ids.contains(&topic_id) {
+                    true => self.wants_refresh = true,
+                    false => self.former_topic_ids.extend(begin_new_topic(&self.shared, &fetchable)),
+                }
+                continue;
+            }
             let known_epoch = metadata.partition(topic, *partition).map_or(-1, |known| known.leader_epoch);
-            match leader(&fetchable.partition).filter(|_| known_epoch >= fetchable.fetched_epoch) {
+            match source(&fetchable.partition).filter(|_| known_epoch >= fetchable.fetched_epoch) {
                 Some(node) => by_node.entry(node).or_default().push(fetchable),
                 None => self.wants_refresh = true,
             }
@@ -240,7 +297,7 @@ impl Driver {
         for (node, asked) in by_node {
             let is_fetching = self.nodes.get(&node).is_some_and(|node| node.is_fetching);
             if !is_fetching && !held_up.contains(&node) {
-                self.fetch_from(node, asked, &metadata);
+                self.fetch_from(node, asked, &metadata, now);
             }
         }
         // A broker whose partitions are paused or gone must not keep its buffers.
@@ -261,8 +318,17 @@ impl Driver {
         }
     }
 
-    fn fetch_from(&mut self, node: i32, mut asked: Vec<Fetchable>, metadata: &Metadata) {
+    fn fetch_from(&mut self, node: i32, mut asked: Vec<Fetchable>, metadata: &Metadata, now: i64) {
         let mut state = self.shared.state.lock();
+        let config = &self.shared.config;
+        let options = FetchOptions {
+            max_wait_ms: config.fetch_max_wait_ms.min(if state.polls_briefly {
+                BRIEF_POLL_MS
+            } else {
+                i32::MAX
+            }),
+            names_rack: !config.enable_partition_eof && self.read_replicas.are_wanted(now),
+        };
         asked.retain(|fetchable| state.positions.fetching(&fetchable.partition, fetchable.version));
         drop(state);
         if asked.is_empty() {
@@ -280,7 +346,7 @@ impl Driver {
         let shared = Arc::clone(&self.shared);
         self.requests.push(node, async move {
             let result = match shared.cluster.broker_for_fetches(node).await {
-                Ok(connection) => fetch::fetch(&connection, &shared.config, session, buffer).await,
+                Ok(connection) => fetch::fetch(&connection, &shared.config, options, session, buffer).await,
                 Err(error) => Err(error.into()),
             };
             Event::Fetched { node, asked, result }
@@ -289,11 +355,14 @@ impl Driver {
 
     /// Begins a refresh if one is wanted and due. Says when it will be due if it is not.
     fn refresh(&mut self, now: i64) -> Option<i64> {
-        if !self.wants_refresh || self.is_refreshing {
+        if self.is_refreshing {
             return None;
         }
-        if now < self.refresh_not_before_ms {
-            return Some(self.refresh_not_before_ms);
+        let is_periodic = !self.wants_refresh;
+        let stale_at = self.refreshed_at_ms.saturating_add(self.shared.config.client.metadata_max_age_ms);
+        let due_at = self.refresh_not_before_ms.max(if is_periodic { stale_at } else { now });
+        if now < due_at {
+            return Some(due_at);
         }
         (self.wants_refresh, self.is_refreshing) = (false, true);
         self.refresh_not_before_ms = self.retry_at(now);
@@ -309,7 +378,10 @@ impl Driver {
         let shared = Arc::clone(&self.shared);
         let auto_create = self.shared.creates_topics();
         self.events.spawn(async move {
-            Event::Refreshed(shared.cluster.refresh(Topics::Named(&topics), auto_create).await)
+            Event::Refreshed(match is_periodic {
+                true => shared.cluster.fetch_topics(&topics).await,
+                false => shared.cluster.refresh(Topics::Named(&topics), auto_create).await,
+            })
         });
         None
     }
@@ -322,34 +394,41 @@ impl Driver {
             Event::Listed { lookups, result } => self.listed(&lookups, result, now),
             Event::EndsListed { checks, ends } => self.ends_listed(&checks, &ends, now),
             Event::Group(event) => {
+                if let Some(error) = event.failure() {
+                    self.shared.note_failure(error);
+                }
                 if let Some(group) = &mut self.group {
                     group.handle(event, now);
                 }
             }
             Event::TopicsListed(result) => {
                 pattern::listed(&self.shared, result.as_deref().ok());
-                self.refreshed(result);
+                if let Err(error) = result {
+                    self.not_refreshed(&error);
+                }
             }
             Event::Refreshed(result) => {
                 self.is_refreshing = false;
-                self.refreshed(result);
+                match result {
+                    Ok(metadata) => self.refreshed(&metadata, now),
+                    Err(error) => self.not_refreshed(&error),
+                }
             }
         }
     }
 
-    fn refreshed(&mut self, result: Result<Arc<Metadata>, RequestError>) {
-        match (result, &mut self.group) {
-            (Ok(metadata), Some(group)) => group.metadata_changed(&metadata),
-            (Ok(_), None) => {}
-            (Err(error), _) => {
-                tracing::debug!(%error, "metadata not refreshed");
-                self.wants_refresh = true;
-                // Every retry is refused again, so the notices must not pile up.
-                if error.is_authentication() && self.shared.state.lock().notices.is_empty() {
-                    self.report(error.into());
-                }
-            }
+    fn refreshed(&mut self, metadata: &Metadata, now: i64) {
+        self.refreshed_at_ms = now;
+        let refusals = self.unknown_topics.looked_up(metadata, now);
+        // A pattern has only found the topic, and drops it by itself.
+        if self.shared.state.lock().pattern.is_none() {
+            refusals.into_iter().for_each(|refusal| self.report(refusal));
         }
+    }
+
+    fn not_refreshed(&mut self, error: &RequestError) {
+        self.shared.note_failure(error);
+        self.wants_refresh = true;
     }
 
     fn fetched(&mut self, id: i32, asked: &[Fetchable], result: Result<Response, RequestError>, now: i64) {
@@ -365,7 +444,7 @@ impl Driver {
         match read {
             Ok(answer) if node.session.answered(answer.code, answer.session_id) => {
                 node.keep(&answer.frame);
-                self.take_in(asked, answer, now);
+                self.take_in(id, asked, answer, now);
             }
             Ok(answer) => {
                 let is_session_error = [
@@ -378,8 +457,11 @@ impl Driver {
                 self.fetch_again(asked, at);
             }
             Err(error) => {
-                tracing::debug!(%error, "fetch failed");
                 node.session.lost();
+                self.shared.note_failure(&error);
+                for fetchable in asked {
+                    self.read_replicas.failed(&fetchable.partition, id, now);
+                }
                 self.wants_refresh = true;
                 self.fetch_again(asked, self.retry_at(now));
             }
@@ -391,7 +473,7 @@ impl Driver {
         asked.iter().for_each(|f| state.positions.retry(&f.partition, f.version, at));
     }
 
-    fn take_in(&mut self, asked: &[Fetchable], answer: FetchAnswer, now: i64) {
+    fn take_in(&mut self, node: i32, asked: &[Fetchable], answer: FetchAnswer, now: i64) {
         let mut answers: HashMap<TopicPartition, PartitionAnswer> = answer.partitions.into_iter().collect();
         for fetchable in asked {
             match answers.remove(&fetchable.partition) {
@@ -399,6 +481,10 @@ impl Driver {
                 Some(PartitionAnswer::Data(data)) => {
                     let mut state = self.shared.state.lock();
                     state.positions.fetched(&fetchable.partition, fetchable.version, data);
+                }
+                Some(PartitionAnswer::Redirected(replica)) => self.redirected(fetchable, replica, now),
+                Some(_) if self.read_replicas.failed(&fetchable.partition, node, now) => {
+                    self.fetch_again(std::slice::from_ref(fetchable), 0);
                 }
                 Some(PartitionAnswer::Diverged(end)) => {
                     tracing::info!(partition = %fetchable.partition, ?end, "the leader's log was truncated below the consumer's position");
@@ -409,6 +495,17 @@ impl Driver {
             }
         }
         self.shared.ready.notify_waiters();
+    }
+
+    fn redirected(&mut self, asked: &Fetchable, replica: i32, now: i64) {
+        let until_ms = now.saturating_add(self.shared.config.client.metadata_max_age_ms);
+        self.read_replicas.name(&asked.partition, replica, until_ms);
+        if self.read_replicas.of(&asked.partition, &self.shared.cluster.metadata(), now).is_none() {
+            // The leader knows more than the metadata. It serves the partition itself for a while.
+            self.read_replicas.failed(&asked.partition, replica, now);
+            self.wants_refresh = true;
+        }
+        self.fetch_again(std::slice::from_ref(asked), 0);
     }
 
     fn refused(&mut self, asked: &Fetchable, code: ErrorCode, leader: Option<(i32, i32)>, now: i64) {
@@ -438,6 +535,20 @@ impl Driver {
         result: Result<BTreeMap<TopicPartition, GroupOffset>, OffsetsError>,
         now: i64,
     ) {
+        match &result {
+            Err(
+                OffsetsError::Refused(code @ ErrorCode::GROUP_AUTHORIZATION_FAILED)
+                | OffsetsError::Request(RequestError::Refused {
+                    code: code @ ErrorCode::GROUP_AUTHORIZATION_FAILED,
+                    ..
+                }),
+            ) => {
+                let group = self.shared.config.group_id.clone().unwrap_or_default();
+                self.shared.report_lasting(ConsumeError::Group { group, code: *code });
+            }
+            Err(OffsetsError::Request(error)) => self.shared.note_failure(error),
+            _ => {}
+        }
         let mut state = self.shared.state.lock();
         let stuck = match result {
             Ok(offsets) => state.positions.committed(asked, &offsets, now),
@@ -460,7 +571,10 @@ impl Driver {
     ) {
         let retry_at = now + self.shared.config.client.retry_backoff_max_ms as i64;
         let outcomes = result.unwrap_or_else(|error| {
-            tracing::debug!(%error, "offsets not listed");
+            match &error {
+                AdminError::Request(error) => self.shared.note_failure(error),
+                AdminError::Refused { .. } => tracing::debug!(%error, "offsets not listed"),
+            }
             Vec::new()
         });
         let outcomes: HashMap<TopicPartition, _> = outcomes.into_iter().collect();
@@ -480,6 +594,17 @@ impl Driver {
             }
         }
     }
+}
+
+/// Moves a partition whose topic was created again. Returns the id of the former topic, unless the application has
+/// moved the partition meanwhile.
+fn begin_new_topic(shared: &Shared, fetchable: &Fetchable) -> Option<Uuid> {
+    let Fetchable { partition, offset, .. } = fetchable;
+    let former = shared.state.lock().positions.start_in_new_topic(partition, fetchable.version)?;
+    tracing::warn!(%partition, "the topic was deleted and created again; giving up offset {offset} of the former one");
+    shared.ready.notify_waiters();
+    shared.wake.notify_one();
+    Some(former)
 }
 
 fn partition_fetch(fetchable: &Fetchable, metadata: &Metadata, tells_ends: bool) -> PartitionFetch {

@@ -23,6 +23,8 @@ use crate::{RequestError, TopicPartition};
 const FIRST_VERSION_WITH_IDS: i16 = 13;
 /// Since version 12 a leader compares the epoch of what was fetched last with its log.
 const FIRST_VERSION_WITH_FETCHED_EPOCHS: i16 = 12;
+/// Since version 11 a fetch names the consumer's rack.
+const FIRST_VERSION_WITH_RACKS: i16 = 11;
 
 /// An answer, sorted by partition.
 pub(super) struct FetchAnswer {
@@ -37,6 +39,8 @@ pub(super) enum PartitionAnswer {
     Data(PartitionData),
     /// The leader's log is not the one that was read.
     Diverged(EpochEnd),
+    /// The leader names this replica to fetch from.
+    Redirected(i32),
     Refused {
         code: ErrorCode,
         /// The leader and its epoch, when the broker is not it.
@@ -44,10 +48,18 @@ pub(super) enum PartitionAnswer {
     },
 }
 
+/// What may differ from one fetch to the next, beside the partitions.
+#[derive(Clone, Copy)]
+pub(super) struct FetchOptions {
+    pub(super) max_wait_ms: i32,
+    pub(super) names_rack: bool,
+}
+
 /// Sends what a session wants and returns the response.
 pub(super) async fn fetch(
     connection: &Connection,
     config: &ConsumerConfig,
+    options: FetchOptions,
     session: SessionFetch,
     response_buffer: Vec<u8>,
 ) -> Result<Response, RequestError> {
@@ -58,13 +70,18 @@ pub(super) async fn fetch(
     let timeout = connection.timeout() + std::time::Duration::from_millis(config.fetch_max_wait_ms as u64);
     let buffers = Buffers { response: response_buffer, ..Buffers::default() };
     connection
-        .enqueue_with(&request(config, session, version), version, Some(timeout), buffers)
+        .enqueue_with(&request(config, options, session, version), version, Some(timeout), buffers)
         .await?
         .response()
         .await
 }
 
-fn request(config: &ConsumerConfig, session: SessionFetch, version: i16) -> FetchRequest<'static> {
+fn request(
+    config: &ConsumerConfig,
+    options: FetchOptions,
+    session: SessionFetch,
+    version: i16,
+) -> FetchRequest<'static> {
     let mut topics: BTreeMap<Arc<str>, FetchTopic<'static>> = BTreeMap::new();
     for (partition, fetch) in session.changed {
         let topic = topics.entry(Arc::clone(&partition.topic)).or_insert_with(|| FetchTopic {
@@ -83,8 +100,10 @@ fn request(config: &ConsumerConfig, session: SessionFetch, version: i16) -> Fetc
         topic_id: Uuid(id),
         partitions,
     };
+    let rack = config.client.rack().filter(|_| options.names_rack && version >= FIRST_VERSION_WITH_RACKS);
     FetchRequest {
-        max_wait_ms: config.fetch_max_wait_ms,
+        max_wait_ms: options.max_wait_ms,
+        rack_id: rack.unwrap_or_default().to_owned().into(),
         min_bytes: config.fetch_min_bytes,
         max_bytes: config.fetch_max_bytes,
         isolation_level: config.isolation_level.code(),
@@ -159,6 +178,9 @@ fn partition_answer(
     let end = &response.diverging_epoch;
     if end.end_offset >= 0 {
         return PartitionAnswer::Diverged(EpochEnd { epoch: end.epoch, end_offset: end.end_offset });
+    }
+    if response.preferred_read_replica >= 0 && config.client.rack().is_some() {
+        return PartitionAnswer::Redirected(response.preferred_read_replica);
     }
     let (contents, corrupt) = contents(frame, &response, offset, config);
     let committed_only = config.isolation_level == IsolationLevel::ReadCommitted;

@@ -36,6 +36,20 @@ pub(super) enum GroupEvent {
     Committed { result: Result<(), CommitError>, before_revocation: bool },
 }
 
+impl GroupEvent {
+    /// Returns the error of a request that has no answer.
+    pub(super) fn failure(&self) -> Option<&RequestError> {
+        match self {
+            Self::CoordinatorFound(Err(error))
+            | Self::Joined(Err(error))
+            | Self::Synced(Err(error))
+            | Self::Heartbeat(Err(error))
+            | Self::Beaten(Err(error)) => Some(error),
+            _ => None,
+        }
+    }
+}
+
 /// The group side of a consumer.
 pub(super) struct GroupDriver {
     group: String,
@@ -299,14 +313,10 @@ impl GroupDriver {
             }
             GroupEvent::Heartbeat(Ok(code)) => self.classic(|member| member.heartbeat_answered(code, now)),
             GroupEvent::Beaten(answer) => self.beaten(answer, now),
-            GroupEvent::Joined(Err(error)) | GroupEvent::Synced(Err(error)) => {
-                tracing::debug!(%error, "group request failed");
+            GroupEvent::Joined(Err(_)) | GroupEvent::Synced(Err(_)) => {
                 self.classic(|member| member.unanswered(false, now));
             }
-            GroupEvent::Heartbeat(Err(error)) => {
-                tracing::debug!(%error, "heartbeat failed");
-                self.classic(|member| member.unanswered(true, now));
-            }
+            GroupEvent::Heartbeat(Err(_)) => self.classic(|member| member.unanswered(true, now)),
             GroupEvent::Committed { result, before_revocation } => {
                 self.is_committing = false;
                 self.is_committed_before_revocation |= before_revocation;
@@ -331,10 +341,7 @@ impl GroupDriver {
         let Some(member) = self.membership.consumer() else { return };
         match answer {
             Ok(answer) => member.answered(answer, now),
-            Err(error) => {
-                tracing::debug!(%error, "heartbeat failed");
-                member.unanswered(now);
-            }
+            Err(_) => member.unanswered(now),
         }
     }
 

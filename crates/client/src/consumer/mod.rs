@@ -5,6 +5,7 @@
 //! buffer.
 
 mod aborted;
+mod close;
 mod commit;
 mod driver;
 mod ends;
@@ -13,12 +14,15 @@ mod fetch_session;
 mod group;
 mod group_driver;
 mod group_heartbeat;
+mod manual_store;
 mod pattern;
 mod positions;
+mod read_replicas;
 mod records;
 pub(crate) mod share;
 mod stream;
 pub(crate) mod streams;
+mod unknown_topics;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -35,6 +39,7 @@ pub use self::commit::CommitError;
 use self::pattern::Pattern;
 pub use self::positions::StartAt;
 use self::positions::{Delivery, Limits, Positions};
+pub(crate) use self::records::Unread;
 pub use self::records::{ConsumerRecord, CorruptBatch, Iter, Records};
 pub use self::stream::RecordStream;
 use crate::admin::{ListedOffset, OffsetSpec, Outcomes};
@@ -42,7 +47,7 @@ use crate::clock::now_ms;
 use crate::cluster::{Cluster, Topic};
 use crate::config::{ConfigError, ConsumerConfig};
 use crate::group::offsets::{Committer, GroupMetadata, GroupOffset};
-use crate::{Admin, AdminError, RequestError, TopicPartition};
+use crate::{Admin, AdminError, ConnectError, RequestError, TopicPartition};
 
 /// What a consumer has to tell.
 #[derive(Debug, Clone)]
@@ -86,7 +91,10 @@ pub enum ConsumeError {
         source: CorruptBatch,
     },
     /// A partition may not be read. It waits for a seek.
-    #[error("{partition}: the broker answered {code}")]
+    ///
+    /// The partition −1 stands for a subscribed topic that may not be described, or whose name is invalid. The
+    /// consumer reads it once that has changed.
+    #[error("{}: the broker answered {code}", partition_or_topic(partition))]
     Partition {
         /// The partition.
         partition: TopicPartition,
@@ -121,6 +129,10 @@ pub enum ConsumeError {
     Request(#[from] RequestError),
 }
 
+fn partition_or_topic(partition: &TopicPartition) -> String {
+    if partition.partition < 0 { format!("topic `{}`", partition.topic) } else { partition.to_string() }
+}
+
 /// How far the application is with giving partitions up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Revocation {
@@ -151,6 +163,10 @@ struct State {
     is_polling: bool,
     /// The application has not polled for too long.
     has_timed_out: bool,
+    /// The driver is gone, so nothing will be fetched any more.
+    has_ended: bool,
+    /// A paused partition may be resumed at any moment, and must not wait for a long poll of the others.
+    polls_briefly: bool,
 }
 
 impl State {
@@ -220,6 +236,29 @@ impl Shared {
         }
     }
 
+    /// Tells the application of an error that retrying will not cure. Every retry has it again, so it is left
+    /// out while an earlier error waits.
+    fn report_lasting(&self, error: ConsumeError) {
+        let mut state = self.state.lock();
+        if state.notices.iter().all(Result::is_ok) {
+            state.notices.push_back(Err(error));
+            self.ready.notify_waiters();
+        }
+    }
+
+    /// Takes the failure of a request that will be retried.
+    fn note_failure(&self, error: &RequestError) {
+        tracing::debug!(%error, "a request failed");
+        // The codes of a refusal mean something only to the request that got them.
+        if !error.is_retriable() && !matches!(error, RequestError::Refused { .. }) {
+            self.report_lasting(error.clone().into());
+        }
+    }
+
+    fn runtime_ended(&self) -> ConsumeError {
+        RequestError::from(ConnectError::runtime_ended(self.cluster.bootstrap_name())).into()
+    }
+
     /// A topic that matched a pattern must not be created again after its deletion.
     fn creates_topics(&self) -> bool {
         self.config.allow_auto_create_topics && self.state.lock().pattern.is_none()
@@ -250,7 +289,8 @@ impl Consumer {
         Self::with_network(config, Arc::new(TcpNetwork))
     }
 
-    /// Makes a consumer that uses another network, such as a simulated one.
+    /// Makes a consumer that uses another network, such as one that dials through a proxy, or a simulated
+    /// one. The trait is in the crate `klamm-net`.
     pub fn with_network(config: ConsumerConfig, network: Arc<dyn Network>) -> Result<Self, ConfigError> {
         config.validate()?;
         let positions = Positions::new(limits(&config));
@@ -268,6 +308,8 @@ impl Consumer {
                 last_poll_ms: now_ms(),
                 is_polling: false,
                 has_timed_out: false,
+                has_ended: false,
+                polls_briefly: false,
             }),
             cluster: Cluster::with_network(config.client.clone(), network),
             config,
@@ -403,6 +445,9 @@ impl Consumer {
                 self.shared.wake.notify_one();
             }
             return Some(notice);
+        }
+        if state.has_ended {
+            return Some(Err(self.shared.runtime_ended()));
         }
         if state.revocation != Revocation::None {
             return None;
@@ -588,29 +633,15 @@ impl Consumer {
         &self.shared.cluster
     }
 
+    /// Returns the latest failure of a broker's address that has not answered since. The client retries by
+    /// itself; this tells a health check or a time-out why it waits.
+    pub fn last_error(&self) -> Option<RequestError> {
+        self.shared.cluster.last_error()
+    }
+
     /// An admin client over the same connections.
     pub fn admin(&self) -> Admin {
         Admin::over(Arc::clone(&self.shared.cluster))
-    }
-
-    /// Commits if `enable.auto.commit` is on, leaves the group and ends the consumer.
-    ///
-    /// ```
-    /// # use klamm_client::*;
-    /// # async fn example(mut consumer: Consumer) -> Result<(), Box<dyn std::error::Error>> {
-    /// consumer.close().await?;
-    /// # Ok(()) }
-    /// ```
-    pub async fn close(mut self) -> Result<(), CommitError> {
-        let auto_commit = self.shared.config.enable_auto_commit && self.shared.config.group_id.is_some();
-        let committed = if auto_commit { self.commit().await } else { Ok(()) };
-        self.shared.is_closing.store(true, Ordering::Release);
-        self.shared.wake.notify_one();
-        if let Some(driver) = self.driver.take() {
-            // It ends by itself; that it might have panicked is no news to the caller.
-            let _ = driver.await;
-        }
-        committed
     }
 }
 

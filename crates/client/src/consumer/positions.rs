@@ -16,10 +16,13 @@
 mod by_record;
 mod divergence;
 mod ends;
+mod topic_id;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
+
+use klamm_protocol::Uuid;
 
 pub(super) use self::divergence::EpochEnd;
 use self::ends::End;
@@ -147,6 +150,9 @@ struct State {
     buffered_bytes: usize,
     high_watermark: Option<i64>,
     end: End,
+    /// The id of the topic that the position is in, once a fetch has been answered, and that of the last fetch.
+    topic_id: Uuid,
+    asked_topic_id: Uuid,
 }
 
 const UNKNOWN: i64 = -1;
@@ -169,6 +175,8 @@ impl State {
             buffered_bytes: 0,
             high_watermark: None,
             end: End::default(),
+            topic_id: Uuid::ZERO,
+            asked_topic_id: Uuid::ZERO,
         };
         match start {
             StartAt::Committed => {}
@@ -413,6 +421,7 @@ impl Positions {
         };
         (state.is_asking, state.retry_at_ms) = (false, 0);
         state.high_watermark = Some(data.high_watermark);
+        state.topic_id = state.asked_topic_id;
         for content in data.contents {
             if let Content::Batch { range, .. } = &content {
                 state.buffered_bytes += range.len();

@@ -13,7 +13,7 @@ use klamm_records::{
 };
 
 pub use self::single::ConsumerRecord;
-pub(super) use self::single::Unread;
+pub(crate) use self::single::Unread;
 use crate::TopicPartition;
 
 /// The records of one batch. The batch is kept as it came; records borrow from it.
@@ -61,7 +61,7 @@ pub enum CorruptBatch {
 impl Records {
     /// The batch at `range` of a response's frame. If it exceeds a given `bytes_max`, the error comes from its
     /// iterator.
-    pub(super) fn read(
+    pub(crate) fn read(
         partition: TopicPartition,
         frame: &Arc<Vec<u8>>,
         range: Range<usize>,
@@ -93,6 +93,18 @@ impl Records {
     /// The same, with the records in these ranges only.
     pub(super) fn only(self, ranges: Arc<[(i64, i64)]>) -> Self {
         Self { only: Some(ranges), ..self }
+    }
+
+    /// Returns the batch with bytes of its own, so that it does not keep its whole response in memory.
+    pub(crate) fn detached(self) -> Self {
+        let Body::Received(frame, range) = &self.body else { return self };
+        let body = Body::Received(Arc::new(frame[range.clone()].to_vec()), 0..range.len());
+        Self { body, ..self }
+    }
+
+    /// Returns the bytes of the records in memory.
+    pub(crate) fn body_size(&self) -> usize {
+        self.body().len()
     }
 
     /// The partition.

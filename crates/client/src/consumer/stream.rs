@@ -71,20 +71,6 @@ impl Consumer {
         RecordStream { shared: Arc::clone(&self.shared), consumer: self, waiting: None }
     }
 
-    /// Limits automatic commits, [`Consumer::commit`] and [`Consumer::close`] to the records that were passed
-    /// to [`Consumer::store_offset`]. This is librdkafka's `enable.auto.offset.store=false`.
-    #[must_use]
-    pub fn with_manual_offset_store(self) -> Self {
-        self.shared.state.lock().positions.is_store_manual = true;
-        self
-    }
-
-    /// Marks a record and all earlier ones of its partition as processed, for the next commit. Returns false
-    /// and stores nothing if the record is from before a seek or a revocation of its partition.
-    pub fn store_offset(&self, record: &ConsumerRecord) -> bool {
-        self.shared.state.lock().positions.store(record)
-    }
-
     /// Commits a record and all earlier ones of its partition. Fails if the record is from before a seek or
     /// a revocation of its partition.
     ///
@@ -136,6 +122,9 @@ impl Shared {
                 Ok(_) => {}
                 Err(error) => return Some(Err(error)),
             }
+        }
+        if state.has_ended {
+            return Some(Err(self.runtime_ended()));
         }
         if state.revocation != Revocation::None {
             return None;

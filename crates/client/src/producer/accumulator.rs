@@ -57,6 +57,8 @@ pub(crate) enum AppendError {
     Full,
     /// A transactional producer has no open transaction.
     NoTransaction { state: &'static str },
+    /// Nothing sends batches any more.
+    Closed,
 }
 
 /// A record that found its place.
@@ -110,6 +112,8 @@ struct Topic {
     /// Indexes into `queues`, by partition.
     queues: Vec<usize>,
     sticky: StickyPartition,
+    /// The partitions that records without a key prefer; empty if they may go to any.
+    nearby: Vec<i32>,
 }
 
 #[derive(Debug, Default)]
@@ -140,6 +144,11 @@ pub(crate) struct Accumulator {
     /// Where a transactional producer is; `None` for others.
     phase: Option<Phase>,
     seed: u64,
+    is_closed: bool,
+    /// Records that are neither acknowledged nor given up.
+    pub(crate) unsettled_records: usize,
+    /// Why the last connection to a leader failed, for batches that expire unsent.
+    pub(crate) obstacle: Option<String>,
     /// The first failure of a batch since the producer took it last.
     pub(crate) first_failure: Option<DeliveryError>,
     /// Returns the partition of a key among so many.
@@ -162,6 +171,9 @@ impl Accumulator {
             identity: None,
             phase: limits.transactional.then_some(Phase::Uninitialized),
             seed,
+            is_closed: false,
+            unsettled_records: 0,
+            obstacle: None,
             first_failure: None,
             partitioner: partition_for_key,
         }
@@ -178,10 +190,18 @@ impl Accumulator {
             name,
             queues: Vec::new(),
             sticky: StickyPartition::new(seed, count),
+            nearby: Vec::new(),
         });
         while entry.queues.len() < count as usize {
             entry.queues.push(self.queues.len());
             self.queues.push(Queue::default());
+        }
+    }
+
+    /// Sends a topic's records without a key only to these partitions, unless there are none.
+    pub(crate) fn set_nearby(&mut self, topic: &str, partitions: Vec<i32>) {
+        if let Some(topic) = self.topics.get_mut(topic) {
+            topic.nearby = partitions;
         }
     }
 
@@ -237,6 +257,9 @@ impl Accumulator {
         record: &NewRecord<'_>,
         now_ms: i64,
     ) -> Result<Appended, AppendError> {
+        if self.is_closed {
+            return Err(AppendError::Closed);
+        }
         match &self.phase {
             None | Some(Phase::Open { .. }) => {}
             Some(phase) => return Err(AppendError::NoTransaction { state: phase.name() }),
@@ -248,7 +271,8 @@ impl Accumulator {
         let partition = match (partition, record.key) {
             (Some(partition), _) => partition,
             (None, Some(key)) if !sticky => (self.partitioner)(key, count),
-            (None, _) => topic.sticky.current(),
+            (None, _) if topic.nearby.is_empty() => topic.sticky.current(),
+            (None, _) => topic.nearby[topic.sticky.current() as usize % topic.nearby.len()],
         };
         let index = usize::try_from(partition).ok().and_then(|p| topic.queues.get(p).copied());
         let index = index.ok_or(AppendError::NoSuchPartition { count })?;
@@ -257,10 +281,12 @@ impl Accumulator {
             return Err(AppendError::Full);
         }
         if sticky {
-            topic.sticky.record(bytes, self.limits.batch_size, count);
+            let choices = if topic.nearby.is_empty() { count } else { topic.nearby.len() as i32 };
+            topic.sticky.record(bytes, self.limits.batch_size, choices);
         }
         let name = Arc::clone(&topic.name);
         self.note_use();
+        self.unsettled_records += 1;
         Ok(self.append_to(index, name, partition, record, now_ms))
     }
 
@@ -463,7 +489,12 @@ impl Accumulator {
             topic: Arc::clone(&batch.topic),
             partition: batch.partition,
             after_ms: now_ms - batch.created_ms,
-            last: batch.last_failure.clone(),
+            last: self
+                .obstacle
+                .as_ref()
+                .filter(|_| batch.attempts == 0)
+                .unwrap_or(&batch.last_failure)
+                .clone(),
         };
         self.give_up(batch, error);
     }
@@ -481,6 +512,7 @@ impl Accumulator {
     }
 
     fn release(&mut self, batch: &Batch) {
+        self.unsettled_records -= batch.count as usize;
         self.buffered_bytes -= batch.buffered_bytes;
         if let Some(parts) = self.incomplete.get_mut(&batch.ordinal) {
             *parts -= 1;
@@ -626,10 +658,13 @@ impl Accumulator {
 
     /// Fails everything that is still here. Nothing is accepted or handed out after it.
     pub(crate) fn close(&mut self) {
-        for queue in &mut self.queues {
-            let left = queue.closed.drain(..).chain(queue.open.take());
-            left.for_each(|batch| batch.fail(DeliveryError::Closed));
+        self.is_closed = true;
+        if !self.incomplete.is_empty() {
+            self.fail_transaction("the producer has ended");
+            self.first_failure.get_or_insert(DeliveryError::Closed);
         }
+        // A batch fails its deliveries when it is dropped.
+        self.queues.iter_mut().for_each(|queue| *queue = Queue::default());
         self.active.clear();
         self.incomplete.clear();
         self.buffered_bytes = 0;

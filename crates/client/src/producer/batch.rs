@@ -125,12 +125,11 @@ impl Batch {
 
     /// An empty batch for the records from this index on.
     fn part(&self, from: u32) -> Self {
-        Self {
-            part: self.part + from,
-            attempts: self.attempts,
-            last_failure: self.last_failure.clone(),
-            ..Self::new(Arc::clone(&self.topic), self.partition, self.queue, self.ordinal, self.created_ms)
-        }
+        let mut part =
+            Self::new(Arc::clone(&self.topic), self.partition, self.queue, self.ordinal, self.created_ms);
+        (part.part, part.attempts) = (self.part + from, self.attempts);
+        part.last_failure.clone_from(&self.last_failure);
+        part
     }
 
     /// Turns the records into a batch's bytes with its sequence in them; a batch that was numbered anew since
@@ -172,6 +171,25 @@ impl Batch {
 
     pub(crate) fn fail(&self, error: DeliveryError) {
         self.outcome.complete(Err(error));
+    }
+}
+
+impl Drop for Batch {
+    /// A batch that is dropped with the producer's task must not leave its deliveries waiting.
+    fn drop(&mut self) {
+        if self.outcome.is_decided() {
+            return;
+        }
+        self.fail(match self.attempts {
+            0 => DeliveryError::Closed,
+            // It was sent, so it may be in the log.
+            _ => DeliveryError::TimedOut {
+                topic: Arc::clone(&self.topic),
+                partition: self.partition,
+                after_ms: crate::clock::now_ms() - self.created_ms,
+                last: "none before the producer ended".to_owned(),
+            },
+        });
     }
 }
 

@@ -57,7 +57,7 @@ pub enum DeliveryError {
     /// The record's transaction was aborted before the record was sent.
     #[error("the transaction was aborted before the record was sent")]
     Aborted,
-    /// The producer was dropped before the record was sent.
+    /// The producer or its runtime ended before the record was sent.
     #[error("the producer was closed before the record was sent")]
     Closed,
 }
@@ -113,6 +113,10 @@ impl BatchOutcome {
     /// Has the records before `at` wait for the first outcome, and those from there on for the second.
     pub(crate) fn split(&self, at: u32, [first, second]: [Arc<Self>; 2]) {
         self.decide(Decided::Split { first, second, at });
+    }
+
+    pub(crate) fn is_decided(&self) -> bool {
+        self.state.get().is_some()
     }
 
     /// An abort is the program's own wish.

@@ -5,7 +5,7 @@ use super::Producer;
 impl Producer {
     /// Stops sending for good, so that unsent records cannot land behind those of a successor.
     ///
-    /// Drop the producer afterwards: pending deliveries and flushes may never complete.
+    /// Pending deliveries fail, and so does every later send.
     pub fn discard(&self) {
         if let Some(sender) = &self.sender.task {
             sender.abort();

@@ -7,6 +7,7 @@ mod accumulator;
 mod batch;
 mod delivery;
 mod discard;
+mod lookup;
 mod owned;
 mod partitioner;
 mod phase;
@@ -15,6 +16,7 @@ mod sequence;
 mod sink;
 mod transactions;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::future::Future;
 use std::sync::Arc;
@@ -22,12 +24,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use klamm_net::{Network, TcpNetwork};
-use klamm_protocol::{ErrorClass, ErrorCode};
+use klamm_protocol::ErrorCode;
 use klamm_records::NewRecord;
 use parking_lot::Mutex;
+use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
-use tokio::time::Instant;
 
 use self::accumulator::{Accumulator, AppendError, Appended, Limits};
 pub use self::delivery::{Delivered, Delivery, DeliveryError};
@@ -38,7 +40,8 @@ pub use self::transactions::TransactionError;
 use self::transactions::Transactions;
 use crate::admin::Admin;
 use crate::clock::{now_ms, wall_ms};
-use crate::cluster::{Cluster, Topic, Topics};
+use crate::close_error::CloseError;
+use crate::cluster::{Cluster, Topic};
 use crate::config::{ConfigError, ProducerConfig};
 use crate::consumer::Consumer;
 use crate::error::RequestError;
@@ -146,8 +149,8 @@ pub enum SendError {
         /// Where the producer is.
         state: &'static str,
     },
-    /// The producer has been closed.
-    #[error("the producer is closed")]
+    /// The producer has been closed, or the runtime on which it was created has ended.
+    #[error("the producer is closed, or its tokio runtime has ended")]
     Closed,
 }
 
@@ -163,6 +166,9 @@ struct Shared {
     /// A batch was settled: there is room, and a flush may be over.
     settled: Notify,
     is_closing: AtomicBool,
+    /// The look-ups that `try_send` has started, by topic, and the runtime that they run on.
+    lookups: Mutex<BTreeMap<String, JoinHandle<Result<(), SendError>>>>,
+    runtime: Handle,
 }
 
 /// A producer. Sends from any number of tasks; records of one partition keep the order of `send`.
@@ -198,9 +204,15 @@ impl Producer {
         Self::with_network(config, Arc::new(TcpNetwork))
     }
 
-    /// Makes a producer that uses another network, such as a simulated one.
+    /// Makes a producer that uses another network, such as one that dials through a proxy, or a simulated
+    /// one. The trait is in the crate `klamm-net`.
     pub fn with_network(config: ProducerConfig, network: Arc<dyn Network>) -> Result<Self, ConfigError> {
         config.validate()?;
+        if config.is_rack_aware() != config.client.rack().is_some() {
+            tracing::warn!(
+                "a producer needs both client.rack and partitioner.rack.aware; one alone has no effect"
+            );
+        }
         let transactional_id = config.transactional_id.as_deref();
         let shared = Arc::new(Shared {
             transactions: transactional_id.map(|id| Transactions::new(id, config.transaction_timeout_ms)),
@@ -210,6 +222,8 @@ impl Producer {
             wake: Notify::new(),
             settled: Notify::new(),
             is_closing: AtomicBool::new(false),
+            lookups: Mutex::default(),
+            runtime: Handle::current(),
         });
         let task = Some(tokio::spawn(sender::run(Arc::clone(&shared))));
         Ok(Self { sender: Arc::new(SenderGuard { shared: Arc::clone(&shared), task }), shared })
@@ -247,11 +261,13 @@ impl Producer {
         }
     }
 
-    /// Accepts a record if that is possible without waiting; `None` if it is not.
+    /// Accepts a record if that is possible without waiting; `None` if it is not. A topic that is not known
+    /// yet is looked up in the background, and a later call accepts the record or returns the failure.
     pub fn try_send(&self, record: &ProducerRecord<'_>) -> Result<Option<Delivery>, SendError> {
         match self.append(record) {
             Ok(delivery) => Ok(Some(delivery)),
-            Err(AppendError::UnknownTopic | AppendError::Full) => Ok(None),
+            Err(AppendError::UnknownTopic) => self.shared.look_up_in_background(record.topic).map(|()| None),
+            Err(AppendError::Full) => Ok(None),
             Err(error) => Err(self.send_error(record, error)),
         }
     }
@@ -272,7 +288,8 @@ impl Producer {
     }
 
     async fn send_slowly(&self, record: &ProducerRecord<'_>) -> Result<Delivery, SendError> {
-        let deadline = Instant::now() + Duration::from_millis(self.shared.config.max_block_ms);
+        let deadline = self.shared.block_deadline();
+        self.shared.stop_background_lookup(record.topic);
         loop {
             let settled = self.shared.settled.notified();
             tokio::pin!(settled);
@@ -280,7 +297,7 @@ impl Producer {
             settled.as_mut().enable();
             match self.append(record) {
                 Ok(delivery) => return Ok(delivery),
-                Err(AppendError::UnknownTopic) => self.look_up(record, deadline).await?,
+                Err(AppendError::UnknownTopic) => self.shared.look_up(record.topic, deadline).await?,
                 Err(AppendError::Full) => {
                     let waited = tokio::time::timeout_at(deadline, settled).await;
                     waited
@@ -291,39 +308,9 @@ impl Producer {
         }
     }
 
-    /// Makes the accumulator know a topic.
-    async fn look_up(&self, record: &ProducerRecord<'_>, deadline: Instant) -> Result<(), SendError> {
-        if self.shared.is_closing.load(Ordering::Acquire) {
-            return Err(SendError::Closed);
-        }
-        let topic = self.topic_until(record.topic, deadline).await?;
-        let count = topic.partitions.len() as i32;
-        self.shared.accumulator.lock().set_partition_count(record.topic, count);
-        Ok(())
-    }
-
     /// A topic with its partitions; waits for it, as `send` does, when it is about to be created.
     pub async fn topic(&self, topic: &str) -> Result<Arc<Topic>, SendError> {
-        let deadline = Instant::now() + Duration::from_millis(self.shared.config.max_block_ms);
-        self.topic_until(topic, deadline).await
-    }
-
-    async fn topic_until(&self, topic: &str, deadline: Instant) -> Result<Arc<Topic>, SendError> {
-        let cluster = &self.shared.cluster;
-        let names = [Arc::from(topic)];
-        cluster
-            .retrying(deadline, is_worth_waiting, || async {
-                if let Some(known) = cluster.metadata().topic(topic) {
-                    return Ok(Arc::clone(known));
-                }
-                let refreshed = cluster.refresh(Topics::Named(&names), true).await;
-                let metadata =
-                    refreshed.map_err(|source| SendError::Lookup { topic: topic.to_owned(), source })?;
-                let code = metadata.topic_error(topic).unwrap_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
-                let unknown = || SendError::UnknownTopic { topic: topic.to_owned(), code };
-                metadata.topic(topic).cloned().ok_or_else(unknown)
-            })
-            .await
+        self.shared.topic_until(topic, self.shared.block_deadline()).await
     }
 
     fn send_error(&self, record: &ProducerRecord<'_>, error: AppendError) -> SendError {
@@ -333,6 +320,7 @@ impl Producer {
                 SendError::NoSuchPartition { topic, partition: record.partition.unwrap_or(-1), count }
             }
             AppendError::TooLarge { size, max } => SendError::TooLarge { size, max },
+            AppendError::Closed => SendError::Closed,
             AppendError::Full => SendError::BufferFull { waited_ms: 0 },
             AppendError::NoTransaction { state } => SendError::NoTransaction { state },
             AppendError::UnknownTopic => {
@@ -345,6 +333,12 @@ impl Producer {
     /// When that fails, the consumer moves on too. Both must be clients of the same cluster.
     pub fn share_coordinators(&self, consumer: &Consumer) {
         self.shared.cluster.share_coordinators(consumer.cluster());
+    }
+
+    /// Returns the latest failure of a broker's address that has not answered since. The client retries by
+    /// itself; this tells a health check or a time-out why it waits.
+    pub fn last_error(&self) -> Option<RequestError> {
+        self.shared.cluster.last_error()
     }
 
     /// An admin client over the same connections.
@@ -391,6 +385,38 @@ impl Producer {
             let _ = task.await;
         }
     }
+
+    /// Flushes for at most `patience`, and ends the producer if this is the last clone. Records that are still
+    /// unacknowledged then are given up, unless another clone goes on sending them.
+    ///
+    /// # Errors
+    /// The time was up, and the error says how many records were left. Or a record has failed, as with
+    /// [`Producer::try_flush`].
+    ///
+    /// # Examples
+    /// ```
+    /// # use klamm_client::*;
+    /// # async fn example(producer: Producer) {
+    /// if let Err(error) = producer.close_within(std::time::Duration::from_secs(10)).await {
+    ///     eprintln!("{error}");
+    /// }
+    /// # }
+    /// ```
+    pub async fn close_within(self, patience: Duration) -> Result<(), CloseError> {
+        let result = match tokio::time::timeout(patience, self.try_flush()).await {
+            Ok(flushed) => flushed.map_err(CloseError::caused_by),
+            Err(_) => {
+                let records = self.shared.accumulator.lock().unsettled_records;
+                Err(CloseError::unacknowledged(records, patience, self.last_error()))
+            }
+        };
+        if let Some(task) = Arc::into_inner(self.sender).and_then(|mut sender| sender.task.take()) {
+            task.abort();
+            // The deliveries have their outcomes once the task is gone.
+            let _ = task.await;
+        }
+        result
+    }
 }
 
 impl Drop for SenderGuard {
@@ -422,15 +448,6 @@ impl Shared {
                 settled.await;
             }
         }
-    }
-}
-
-/// A topic may be about to be created; one we may not see, or that cannot exist, is not.
-fn is_worth_waiting(error: &SendError) -> bool {
-    match error {
-        SendError::UnknownTopic { code, .. } => code.class() == ErrorClass::Refresh || code.is_retriable(),
-        SendError::Lookup { source, .. } => source.is_retriable(),
-        _ => false,
     }
 }
 

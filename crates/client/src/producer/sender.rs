@@ -69,11 +69,32 @@ struct Sender {
     wants_refresh: bool,
     is_refreshing: bool,
     refresh_not_before_ms: i64,
+    /// When all its topics were last looked up. Other answers in the cluster's metadata may not cover them.
+    refreshed_at_ms: i64,
     is_identifying: bool,
 }
 
+/// Closes the accumulator when the task ends in any way, also with its runtime, so that nothing waits for it.
+struct Ending(Arc<Shared>);
+
+impl Drop for Ending {
+    fn drop(&mut self) {
+        self.0.accumulator.lock().close();
+        self.0.settled.notify_waiters();
+    }
+}
+
 /// Runs until the producer is closed and everything is settled.
-pub(super) async fn run(shared: Arc<Shared>) {
+pub(super) fn run(shared: Arc<Shared>) -> impl Future<Output = ()> {
+    // Made outside of the future, which may be dropped before its first poll.
+    let ending = Ending(Arc::clone(&shared));
+    async move {
+        let _ending = ending;
+        send_all(shared).await;
+    }
+}
+
+async fn send_all(shared: Arc<Shared>) {
     let mut sender = Sender {
         shared,
         nodes: BTreeMap::new(),
@@ -82,6 +103,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
         wants_refresh: false,
         is_refreshing: false,
         refresh_not_before_ms: 0,
+        refreshed_at_ms: 0,
         is_identifying: false,
     };
     while !sender.is_done() {
@@ -90,7 +112,6 @@ pub(super) async fn run(shared: Arc<Shared>) {
         let wake_at = sender.act(drained, now).await;
         sender.wait(wake_at, now).await;
     }
-    sender.shared.accumulator.lock().close();
 }
 
 impl Sender {
@@ -128,7 +149,8 @@ impl Sender {
         if drained.needs_identity {
             self.identify();
         }
-        self.wants_refresh |= drained.leader_unknown || self.shared.cluster.is_stale();
+        let is_stale = now - self.refreshed_at_ms >= self.shared.config.client.metadata_max_age_ms;
+        self.wants_refresh |= drained.leader_unknown || (is_stale && !self.is_refreshing);
         let refresh_at = self.refresh(now);
         if !drained.by_node.is_empty() && drained.next_ms.is_some() {
             // A drain takes one batch of each partition. The next need not wait for this one's response.
@@ -296,6 +318,7 @@ impl Sender {
     fn connected(&mut self, id: i32, result: Result<Connection, ConnectError>) {
         let node = self.nodes.entry(id).or_default();
         node.is_connecting = false;
+        self.shared.accumulator.lock().obstacle = result.as_ref().err().map(ToString::to_string);
         match result {
             Ok(connection) => node.connection = Some(connection),
             Err(error) => {
@@ -310,10 +333,10 @@ impl Sender {
         self.is_refreshing = false;
         match result {
             Ok(metadata) => {
-                let mut accumulator = self.shared.accumulator.lock();
-                for name in accumulator.topics() {
-                    let count = metadata.topic(&name).map_or(0, |topic| topic.partitions.len());
-                    accumulator.set_partition_count(&name, count as i32);
+                self.refreshed_at_ms = now_ms();
+                let names = self.shared.accumulator.lock().topics();
+                for topic in names.iter().filter_map(|name| metadata.topic(name)) {
+                    self.shared.note_topic(topic, &metadata);
                 }
             }
             Err(error) => {

@@ -7,4 +7,5 @@ mod fake_broker;
 mod flaky;
 mod grouping;
 mod producing;
+mod racks;
 mod talking;

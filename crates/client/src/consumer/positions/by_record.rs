@@ -4,8 +4,8 @@
 //! it like any other prefetched records.
 
 use super::{Content, Fetched, Positions};
-use crate::ConsumerRecord;
 use crate::consumer::records::Unread;
+use crate::{ConsumerRecord, TopicPartition};
 
 impl Positions {
     /// Takes back the unread records of the batch that `next` has just delivered.
@@ -38,8 +38,31 @@ impl Positions {
 
     /// Marks a record as processed. False if it is from before a seek, a rebalance or a truncation.
     pub(crate) fn store(&mut self, record: &ConsumerRecord) -> bool {
-        let state = self.states.get_mut(record.topic_partition());
-        let state = state.filter(|state| state.version == record.version && record.offset() < state.position);
-        state.map(|state| state.processed = state.processed.max(record.offset() + 1)).is_some()
+        self.store_before(record.topic_partition(), Some(record.version), record.offset() + 1)
+    }
+
+    /// Marks the records before `offset` as processed. False if they have not been delivered, or the partition
+    /// has another version than a given one.
+    pub(crate) fn store_before(
+        &mut self,
+        partition: &TopicPartition,
+        version: Option<u64>,
+        offset: i64,
+    ) -> bool {
+        let Some(state) = self.states.get_mut(partition) else { return false };
+        let is_delivered = version.is_none_or(|version| version == state.version) && offset <= state.position;
+        if is_delivered {
+            state.processed = state.processed.max(offset);
+        }
+        is_delivered
+    }
+
+    pub(crate) fn store_manually(&mut self) {
+        self.is_store_manual = true;
+        self.states.values_mut().for_each(|state| state.is_store_manual = true);
+    }
+
+    pub(crate) fn version(&self, partition: &TopicPartition) -> Option<u64> {
+        self.states.get(partition).map(|state| state.version)
     }
 }

@@ -126,6 +126,11 @@ impl Unread {
         self.spans.as_slice().first().map(|span| span.offset)
     }
 
+    /// Returns the offset of the last record; `None` if all are taken.
+    pub(crate) fn last_offset(&self) -> Option<i64> {
+        self.spans.as_slice().last().map(|span| span.offset)
+    }
+
     pub(crate) fn batch(&self) -> &Records {
         &self.batch
     }

@@ -289,7 +289,7 @@ impl ShareConsumer {
             }
             Err(error) => {
                 tracing::debug!(%error, "metadata not refreshed");
-                self.errors.extend(error.is_authentication().then(|| error.into()));
+                self.errors.extend((!error.is_retriable()).then(|| error.into()));
                 self.try_later();
             }
         }

@@ -1,0 +1,46 @@
+//! Offsets that count as processed only when the application says so.
+
+use super::{Consumer, ConsumerRecord, Records};
+use crate::{ConsumerConfig, TopicPartition};
+
+impl Consumer {
+    /// Limits automatic commits, [`Consumer::commit`] and [`Consumer::close`] to the records that were passed
+    /// to [`Consumer::store_offset`] or [`Consumer::store_batch`].
+    /// This is librdkafka's `enable.auto.offset.store=false`.
+    #[must_use]
+    pub fn with_manual_offset_store(self) -> Self {
+        self.shared.state.lock().positions.store_manually();
+        self
+    }
+
+    /// Marks a record and all earlier ones of its partition as processed, for the next commit. Returns false
+    /// and stores nothing if the record is from before a seek or a revocation of its partition.
+    pub fn store_offset(&self, record: &ConsumerRecord) -> bool {
+        self.shared.state.lock().positions.store(record)
+    }
+
+    /// Marks a batch of [`Consumer::next`] and all earlier records of its partition as processed. Returns false
+    /// and stores nothing if the partition is gone, or its position is before the batch's end after a seek.
+    pub fn store_batch(&self, records: &Records) -> bool {
+        self.shared.state.lock().positions.store_before(records.partition(), None, records.next_offset())
+    }
+
+    /// Marks the records before `offset` as processed, if the partition's position still has this version.
+    pub(crate) fn store_before(&self, partition: &TopicPartition, version: u64, offset: i64) {
+        self.shared.state.lock().positions.store_before(partition, Some(version), offset);
+    }
+
+    /// Returns the number that changes whenever a partition is assigned or begins again.
+    pub(crate) fn position_version(&self, partition: &TopicPartition) -> Option<u64> {
+        self.shared.state.lock().positions.version(partition)
+    }
+
+    /// Keeps fetches short, for a caller that is about to resume partitions.
+    pub(crate) fn poll_briefly(&self, is_on: bool) {
+        self.shared.state.lock().polls_briefly = is_on;
+    }
+
+    pub(crate) fn config(&self) -> &ConsumerConfig {
+        &self.shared.config
+    }
+}

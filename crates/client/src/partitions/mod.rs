@@ -1,0 +1,142 @@
+//! A stream for each assigned partition, whose records are acknowledged in any order.
+//!
+//! `window` decides what is handed out and what is done. `dispatcher` is the task between it and the consumer.
+
+mod dispatcher;
+mod news;
+mod stream;
+mod window;
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinHandle;
+
+use self::dispatcher::Dispatcher;
+use self::news::News;
+pub use self::stream::{Ack, PartitionStream};
+use crate::{CloseError, Consumer, Error, ErrorKind};
+
+/// The limits and the order of [`Partitions`].
+#[derive(Debug, Clone, Copy)]
+#[must_use]
+pub struct PartitionOptions {
+    in_flight_max: usize,
+    buffer_bytes: usize,
+    drain_timeout: Duration,
+    orders_keys: bool,
+}
+
+impl Default for PartitionOptions {
+    fn default() -> Self {
+        Self {
+            in_flight_max: 1024,
+            buffer_bytes: 4 << 20,
+            drain_timeout: Duration::from_secs(30),
+            orders_keys: false,
+        }
+    }
+}
+
+impl PartitionOptions {
+    /// Hands out a record only when the one before it with the same key is acknowledged. Records of other keys
+    /// pass it, and records without a key never wait.
+    pub fn ordered_by_key(self) -> Self {
+        Self { orders_keys: true, ..self }
+    }
+
+    /// Limits how many records a stream gets ahead of its oldest unacknowledged one. The default is 1024.
+    pub fn in_flight_max(self, records: usize) -> Self {
+        Self { in_flight_max: records.max(1), ..self }
+    }
+
+    /// Pauses a partition whose unacknowledged batches have this size. The default is 4 MiB.
+    pub fn buffer_bytes(self, bytes: usize) -> Self {
+        Self { buffer_bytes: bytes.max(1), ..self }
+    }
+
+    /// Limits how long a revocation waits for acknowledgements. The default is 30 s, and half of
+    /// `max.poll.interval.ms` is the most.
+    pub fn drain_timeout(self, timeout: Duration) -> Self {
+        Self { drain_timeout: timeout, ..self }
+    }
+}
+
+/// A consumer that gives a [`PartitionStream`] for each assigned partition.
+///
+/// Records are acknowledged in any order, and each partition is committed up to its first unacknowledged one. A
+/// revocation ends the stream, waits for its acknowledgements and commits, so it causes no duplicate. Dropping
+/// this closes it in the background.
+///
+/// ```
+/// # use klamm_client::*;
+/// # async fn handle(_: &ConsumerRecord) {}
+/// # async fn example(consumer: Consumer) -> Result<(), Error> {
+/// consumer.subscribe(["orders"])?;
+/// let mut partitions = consumer.into_partitions(PartitionOptions::default());
+/// loop {
+///     let mut stream = partitions.next().await?;
+///     tokio::spawn(async move {
+///         while let Some((record, ack)) = stream.recv().await {
+///             handle(&record).await;
+///             ack.done();
+///         }
+///     });
+/// }
+/// # }
+/// ```
+pub struct Partitions {
+    streams: mpsc::UnboundedReceiver<PartitionStream>,
+    news: Arc<News>,
+    stop: oneshot::Sender<Duration>,
+    dispatcher: JoinHandle<Result<(), CloseError>>,
+}
+
+impl Consumer {
+    /// Goes on with a stream for each partition. Subscribe or assign first. Must be called within a tokio runtime.
+    ///
+    /// With `enable.auto.commit=false`, offsets are committed only at a revocation and when closing.
+    pub fn into_partitions(self, options: PartitionOptions) -> Partitions {
+        let ((opened, streams), (stop, stopped)) = (mpsc::unbounded_channel(), oneshot::channel());
+        let news = Arc::new(News::default());
+        let dispatcher = Dispatcher::new(self, options, opened, Arc::clone(&news));
+        Partitions { streams, news, stop, dispatcher: tokio::spawn(dispatcher.run(stopped)) }
+    }
+}
+
+impl Partitions {
+    /// Waits for the stream of a newly assigned partition. A partition that was assigned by hand, or whose offsets
+    /// begin again, gets one with its first record. Cancel safe.
+    ///
+    /// # Errors
+    /// Those of [`Consumer::next`], a failed commit at a revocation, a dropped [`Ack`] or stream, and a record that
+    /// is unacknowledged for `max.poll.interval.ms`. The other partitions go on.
+    pub async fn next(&mut self) -> Result<PartitionStream, Error> {
+        tokio::select! {
+            biased;
+            stream = self.streams.recv() => {
+                stream.ok_or_else(|| Error::new(ErrorKind::Closed, "the consumer's tokio runtime has ended".to_owned()))
+            }
+            error = self.news.error() => Err(error),
+        }
+    }
+
+    /// Ends all streams, waits for their acknowledgements, commits and leaves the group, all within `patience`.
+    /// The acknowledgements get three quarters of that time; a missing one is logged as a warning.
+    ///
+    /// # Errors
+    /// The last commit failed or did not end in time.
+    pub async fn close_within(self, patience: Duration) -> Result<(), CloseError> {
+        // A dispatcher that no longer listens has ended with its runtime, which the next line reports.
+        let _ = self.stop.send(patience);
+        self.dispatcher.await.unwrap_or_else(|ended| Err(CloseError::caused_by(ended)))
+    }
+}
+
+impl fmt::Debug for Partitions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Partitions").finish_non_exhaustive()
+    }
+}
