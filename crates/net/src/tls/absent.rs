@@ -5,8 +5,8 @@ use std::sync::Arc;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::sign::SigningKey;
 
-use super::signature::{Curve, Hash};
 use super::store::{Opening, Store, StoreError};
+use super::x509::signature::{Curve, Hash};
 
 const SIGNATURE: &str = "its kind of signature needs the cargo feature `pkcs12`";
 

@@ -7,9 +7,10 @@ use std::sync::Arc;
 use rustls::server::NoServerSessionStorage;
 use rustls::{ClientConnection, Connection, ServerConfig, ServerConnection};
 
-use super::certificate::Certificate;
 use super::store::Identity;
-use super::trust::{ClientVerifier, Trust};
+use super::trust::Trust;
+use super::verifiers::ClientVerifier;
+use super::x509::certificate::Certificate;
 use super::{CertificateNames, StoreDigest, TlsConnector, TlsFailure, TlsStream, suites};
 use crate::{SecuritySettings, SettingError, Stream};
 

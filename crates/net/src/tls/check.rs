@@ -3,19 +3,20 @@
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 
 use super::CertificateNames;
-use super::certificate::{Certificate, Role};
 use super::error::fault;
+use super::java::{self, Role};
 use super::store::{self, Identity};
 use super::trust::Trust;
+use super::x509::certificate::Certificate;
 use crate::{SecuritySettings, SettingError};
 
 /// The certificates that one side would show, its own first.
 #[derive(Debug)]
-pub struct Chain(Vec<CertificateDer<'static>>);
+pub struct Chain(pub(super) Vec<CertificateDer<'static>>);
 
 /// A trust store and revocation lists, as they would judge a peer now.
 #[derive(Debug)]
-pub struct Judge(Trust);
+pub struct Judge(pub(super) Trust);
 
 impl Chain {
     /// Reads the key store of the settings, key included; `None` if they name none. Waits for the disk.
@@ -40,7 +41,7 @@ impl Chain {
     /// With the use that it lacks.
     pub fn check_both_uses(&self) -> Result<(), String> {
         let own = Certificate::parse(&self.0[0]).map_err(|_| "it is not valid X.509")?;
-        own.check_usage(Role::Server).and(own.check_usage(Role::Client))
+        java::check_usage(&own, Role::Server).and(java::check_usage(&own, Role::Client))
     }
 }
 

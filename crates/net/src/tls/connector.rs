@@ -8,7 +8,8 @@ use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection};
 
 use super::store::Identity;
-use super::trust::{ServerVerifier, Trust};
+use super::trust::Trust;
+use super::verifiers::ServerVerifier;
 use super::{TlsStream, suites};
 use crate::{SecuritySettings, SettingError, Stream};
 

@@ -10,9 +10,9 @@ use pkcs8::pkcs5::pbes2;
 use pkcs12::kdf::{self, Pkcs12KeyType};
 use sha1::Sha1;
 
-use super::asn1::{self, is_id};
 use super::ber::Element;
 use super::store::StoreError;
+use super::x509::asn1::{self, is_id};
 
 /// As in Java.
 const ITERATIONS_MAX: usize = 5_000_000;

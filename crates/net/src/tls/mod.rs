@@ -4,6 +4,8 @@
 //! reload, compare [`StoreDigest`]s and build a new one, as a [`RenewingAcceptor`] does; open connections keep the certificates that they
 //! began with.
 //!
+//! `trust` decides who gets in: with webpki (`web`), and with the rules that Java has beside it (`java`).
+//!
 //! Invariants:
 //! - Sessions are never resumed, so every connection's certificate is checked against the present trust store
 //!   and time.
@@ -12,34 +14,32 @@
 #[cfg(not(feature = "pkcs12"))]
 mod absent;
 mod acceptor;
-mod asn1;
 #[cfg(feature = "pkcs12")]
 mod ber;
-mod certificate;
 mod check;
 mod connector;
 #[cfg(feature = "pkcs12")]
 mod encryption;
 mod error;
+mod java;
 mod jks;
-mod name_constraints;
-mod names;
-mod path;
 mod pem;
 #[cfg(feature = "pkcs12")]
 mod pkcs12;
-mod policies;
 mod process;
 mod provider;
 #[cfg(feature = "pkcs12")]
 mod rare;
 mod renewal;
-mod revocation;
-mod signature;
 mod store;
 mod stream;
 mod suites;
 mod trust;
+#[doc(hidden)]
+pub mod unstable;
+mod verifiers;
+mod web;
+mod x509;
 
 #[cfg(not(feature = "pkcs12"))]
 use self::{absent as encryption, absent as pkcs12, absent as rare};
@@ -47,12 +47,12 @@ pub use acceptor::TlsAcceptor;
 pub use check::{Chain, Judge};
 pub use connector::TlsConnector;
 pub use error::TlsFailure;
-pub use names::CertificateNames;
+pub use java::CHECK_REVOCATION;
 pub use process::{install_provider, machine_config, machine_roots};
 pub(crate) use provider::provider;
 #[cfg(feature = "pkcs12")]
 pub use rare::verify_es512;
 pub use renewal::RenewingAcceptor;
-pub use revocation::CHECK_REVOCATION;
 pub use store::StoreDigest;
 pub use stream::TlsStream;
+pub use x509::names::CertificateNames;

@@ -10,11 +10,11 @@ use hmac::{KeyInit, Mac, SimpleHmac};
 use pkcs12::kdf::{self, Pkcs12KeyType};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
-use super::asn1::is_id;
 use super::ber::Element;
-use super::certificate::Certificate;
 use super::encryption::{self, decrypt_key};
 use super::store::{Opening, Store, StoreError};
+use super::x509::asn1::is_id;
+use super::x509::certificate::Certificate;
 
 const MALFORMED: StoreError = StoreError::Malformed("PKCS#12");
 const DATA: &str = "1.2.840.113549.1.7.1";

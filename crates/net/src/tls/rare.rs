@@ -11,7 +11,7 @@ use rustls::pki_types::{PrivateKeyDer, SubjectPublicKeyInfoDer, alg_id};
 use rustls::sign::{Signer, SigningKey, public_key_to_spki};
 use rustls::{SignatureAlgorithm, SignatureScheme};
 
-use super::signature::{Curve, Hash};
+use super::x509::signature::{Curve, Hash};
 
 /// Returns whether a P-521 key, as an uncompressed point, made an ES512 signature (RFC 7518).
 pub fn verify_es512(key: &[u8], message: &[u8], signature: &[u8]) -> bool {

@@ -13,8 +13,8 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use x509_cert::der::Decode;
 use x509_cert::der::asn1::AnyRef;
 
-use super::certificate::Certificate;
-use super::signature::PublicKey;
+use super::x509::certificate::Certificate;
+use super::x509::signature::PublicKey;
 use super::{CertificateNames, jks, pem, pkcs12, rare};
 use crate::{SecuritySettings, SettingError};
 

@@ -107,7 +107,7 @@ const BY_RSA: &[SignatureScheme] = &[
 ];
 
 /// A scheme of TLS 1.2 does not name the curve, so it has two checks. TLS 1.3 uses only the first.
-static SIGNATURES: WebPkiSupportedAlgorithms = WebPkiSupportedAlgorithms {
+pub(super) static SIGNATURES: WebPkiSupportedAlgorithms = WebPkiSupportedAlgorithms {
     all: webpki::ALL_VERIFICATION_ALGS,
     mapping: &[
         (SignatureScheme::ECDSA_NISTP384_SHA384, &[checks::ECDSA_P384_SHA384, checks::ECDSA_P256_SHA384]),

@@ -1,9 +1,10 @@
 //! Klamm beside Kafka on Java 17, whose verdicts `make.sh` has recorded.
 
+use std::collections::BTreeSet;
 use std::fs;
 
 use klamm_net::SecuritySettings;
-use klamm_net::tls::{Chain, Judge, TlsAcceptor};
+use klamm_net::tls::{Chain, Judge, TlsAcceptor, unstable};
 use klamm_random::Random;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
@@ -21,6 +22,21 @@ const REFUSED_HERE: [(&str, &str); 9] = [
     ("p256-sha224.pem", "SHA-224, which is not supported"),
     ("rsa-sha224.pem", "SHA-224, which is not supported"),
     ("root-constrained.pem", "its name constraints do not allow \"localhost\""),
+];
+
+/// The accepted chains whose path webpki does not verify.
+const BEYOND_WEBPKI: [&str; 6] = [
+    // Forms that webpki refuses.
+    "authority-as-leaf from-1969 version-1",
+    // Name constraints of other kinds than hosts and addresses.
+    "directory-inside mail-inside uri-inside",
+    // Signatures that ring lacks.
+    "p256-sha512 p384-sha512 p521-sha256 p521-sha512 pss-max",
+    // Critical extensions about policies.
+    "policy-critical policy-in-middle policy-mapping-any policy-mapping-inhibited policy-mapping-other",
+    "policy-specific-other policy-specific-same policy-strict-any policy-strict-same",
+    // In the trust store themselves.
+    "trusted-for-mail trusted-itself",
 ];
 
 /// Parts of Java's reasons, and what Klamm says for the same cause.
@@ -106,6 +122,30 @@ fn chains_get_the_verdict_and_the_principal_of_java() {
         differences.extend((!is_right).then(|| format!("{file} as {role}: {own:?}; Java: {java:?}")));
     }
     assert!(differences.is_empty(), "{}", differences.join("\n"));
+}
+
+#[test]
+fn webpki_verifies_every_accepted_path_that_it_can() {
+    let accepted =
+        verdicts().into_iter().filter(|(file, role, _)| *role == "client" && judged(file, role).is_ok());
+    let needs_java = |file: &&str| {
+        let settings = side(file, file);
+        let chain = read(settings.get("ssl.keystore.certificate.chain").unwrap().as_bytes(), None).unwrap();
+        !unstable::is_verified_by_webpki(&Judge::new(&settings).unwrap(), &chain)
+    };
+    let others = accepted.map(|(file, ..)| file).filter(needs_java).map(|file| file.trim_end_matches(".pem"));
+    let listed = BEYOND_WEBPKI.iter().flat_map(|names| names.split(' '));
+    assert_eq!(others.collect::<BTreeSet<_>>(), listed.collect());
+}
+
+#[test]
+fn the_entry_point_for_fuzzing_reaches_a_verdict() {
+    let examine = |file: &str| {
+        let certificates = CertificateDer::pem_file_iter(path(&format!("chains/{file}"))).unwrap();
+        unstable::examine_der(&certificates.flat_map(|der| der.unwrap().to_vec()).collect::<Vec<_>>())
+    };
+    assert_eq!(["ordinary.pem", "dns-inside.pem", "dns-outside.pem"].map(examine), [true, true, false]);
+    assert!(!unstable::examine_der(&[]));
 }
 
 #[tokio::test]

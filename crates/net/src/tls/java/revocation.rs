@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use x509_cert::der::{self, Tag, Tagged};
 
-use super::asn1::{self, malformed};
-use super::certificate::{Certificate, Extension, date};
-use super::names::DistinguishedName;
-use super::signature::Signed;
+use crate::tls::x509::asn1::{self, malformed};
+use crate::tls::x509::certificate::{Certificate, Extension, date};
+use crate::tls::x509::names::DistinguishedName;
+use crate::tls::x509::signature::Signed;
 
 /// Java's system property. As a setting that is `true`, it demands a list of every authority in a chain.
 pub const CHECK_REVOCATION: &str = "com.sun.net.ssl.checkRevocation";
@@ -19,7 +19,7 @@ pub const CHECK_REVOCATION: &str = "com.sun.net.ssl.checkRevocation";
 const CERTIFICATE_ISSUER: &str = "2.5.29.29";
 
 #[derive(Debug)]
-pub(super) struct Revocations {
+pub(crate) struct Revocations {
     /// The revoked serial numbers, by the canonical name of their issuer.
     serials: BTreeMap<Vec<String>, BTreeSet<Vec<u8>>>,
     is_required: bool,
@@ -34,17 +34,17 @@ struct List {
 }
 
 impl Revocations {
-    pub(super) fn new(is_required: bool) -> Self {
+    pub(crate) fn new(is_required: bool) -> Self {
         Self { serials: BTreeMap::new(), is_required }
     }
 
     /// Returns whether a list is required for this certificate, and missing.
-    pub(super) fn lacks_list_for(&self, certificate: &Certificate) -> bool {
+    pub(crate) fn lacks_list_for(&self, certificate: &Certificate) -> bool {
         self.is_required && !self.serials.contains_key(&certificate.issuer.canonical)
     }
 
     /// Adds a list. Its signature is checked if its issuer is among the `trusted`.
-    pub(super) fn add(&mut self, bytes: &[u8], trusted: &[Certificate], now_s: u64) -> Result<(), String> {
+    pub(crate) fn add(&mut self, bytes: &[u8], trusted: &[Certificate], now_s: u64) -> Result<(), String> {
         let list = List::parse(bytes).map_err(|_| "this is not a valid revocation list")?;
         let name = &list.issuer.text;
         let mut issuers = trusted.iter().filter(|trusted| trusted.subject == list.issuer).peekable();
@@ -70,13 +70,13 @@ impl Revocations {
         Ok(())
     }
 
-    pub(super) fn has(&self, certificate: &Certificate) -> bool {
+    pub(crate) fn has(&self, certificate: &Certificate) -> bool {
         self.serials
             .get(&certificate.issuer.canonical)
             .is_some_and(|serials| serials.contains(&certificate.serial))
     }
 
-    pub(super) fn has_lists(&self) -> bool {
+    pub(crate) fn has_lists(&self) -> bool {
         !self.serials.is_empty()
     }
 }

@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 
 use x509_cert::der::{self, Decode, Tag};
 
-use super::asn1::{self, malformed};
-use super::certificate::Certificate;
+use crate::tls::x509::asn1::{self, malformed};
+use crate::tls::x509::certificate::Certificate;
 
 pub(super) const POLICIES: &str = "2.5.29.32";
 pub(super) const POLICY_MAPPINGS: &str = "2.5.29.33";

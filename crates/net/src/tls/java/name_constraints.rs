@@ -5,9 +5,9 @@
 
 use x509_cert::der;
 
-use super::asn1::{self, malformed};
-use super::certificate::Certificate;
-use super::names::{EMAIL_ADDRESS, GeneralName};
+use crate::tls::x509::asn1::{self, malformed};
+use crate::tls::x509::certificate::Certificate;
+use crate::tls::x509::names::{EMAIL_ADDRESS, GeneralName};
 
 pub(super) const NAME_CONSTRAINTS: &str = "2.5.29.30";
 

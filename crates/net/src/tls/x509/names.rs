@@ -27,7 +27,7 @@ const KEYWORDS: [(&str, &str); 9] = [
     ("0.9.2342.19200300.100.1.25", "DC"),
 ];
 const COMMON_NAME: &str = "2.5.4.3";
-pub(super) const EMAIL_ADDRESS: &str = "1.2.840.113549.1.9.1";
+pub(crate) const EMAIL_ADDRESS: &str = "1.2.840.113549.1.9.1";
 
 /// The names that a certificate is valid for, and when.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,17 +44,17 @@ pub struct CertificateNames {
 
 /// A subject or an issuer. Two are equal if they differ only in letter case and blanks.
 #[derive(Debug, Clone)]
-pub(super) struct DistinguishedName {
-    pub(super) der: Vec<u8>,
-    pub(super) text: String,
+pub(crate) struct DistinguishedName {
+    pub(crate) der: Vec<u8>,
+    pub(crate) text: String,
     /// The parts from the most general on, in the form in which they are compared.
-    pub(super) canonical: Vec<String>,
+    pub(crate) canonical: Vec<String>,
     name: Name,
 }
 
 /// An alternative name, or the base of a name constraint. Text is in lower case.
 #[derive(Debug, Clone)]
-pub(super) enum GeneralName {
+pub(crate) enum GeneralName {
     Email(String),
     Dns(String),
     Directory(DistinguishedName),
@@ -66,7 +66,7 @@ pub(super) enum GeneralName {
 }
 
 impl CertificateNames {
-    pub(super) fn of(certificate: &Certificate) -> Self {
+    pub(crate) fn of(certificate: &Certificate) -> Self {
         let host = |name: &GeneralName| match name {
             GeneralName::Dns(_) | GeneralName::Address(_) => Some(name.text()),
             _ => None,
@@ -81,7 +81,7 @@ impl CertificateNames {
 }
 
 impl DistinguishedName {
-    pub(super) fn parse(value: AnyRef<'_>) -> der::Result<Self> {
+    pub(crate) fn parse(value: AnyRef<'_>) -> der::Result<Self> {
         let name: Name = asn1::decode(value)?;
         let (mut parts, canonical) = (parts(&name, written)?, parts(&name, canonical)?);
         parts.reverse();
@@ -89,11 +89,11 @@ impl DistinguishedName {
     }
 
     /// Returns the values of an attribute, from the most general on.
-    pub(super) fn values(&self, id: &str) -> Vec<String> {
+    pub(crate) fn values(&self, id: &str) -> Vec<String> {
         self.name.iter().filter(|attribute| attribute.oid.to_string() == id).filter_map(decoded).collect()
     }
 
-    pub(super) fn common_name(&self) -> Option<String> {
+    pub(crate) fn common_name(&self) -> Option<String> {
         self.values(COMMON_NAME).pop()
     }
 }
@@ -105,7 +105,7 @@ impl PartialEq for DistinguishedName {
 }
 
 impl GeneralName {
-    pub(super) fn parse(value: AnyRef<'_>) -> der::Result<Self> {
+    pub(crate) fn parse(value: AnyRef<'_>) -> der::Result<Self> {
         let text = || String::from_utf8_lossy(value.value()).to_ascii_lowercase();
         Ok(match asn1::context(value).ok_or_else(asn1::malformed)? {
             1 => Self::Email(text()),
@@ -117,7 +117,7 @@ impl GeneralName {
         })
     }
 
-    pub(super) fn of_host(host: &str) -> Self {
+    pub(crate) fn of_host(host: &str) -> Self {
         match host.parse() {
             Ok(IpAddr::V4(address)) => Self::Address(address.octets().to_vec()),
             Ok(IpAddr::V6(address)) => Self::Address(address.octets().to_vec()),
@@ -125,7 +125,7 @@ impl GeneralName {
         }
     }
 
-    pub(super) fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         match self {
             Self::Email(text) | Self::Dns(text) | Self::Uri(text) => text.clone(),
             Self::Directory(name) => name.text.clone(),
@@ -137,36 +137,6 @@ impl GeneralName {
             Self::Other(number) => format!("of kind {number}"),
         }
     }
-}
-
-/// Returns whether a certificate stands for a host. As in Java, its common name counts only if it has no DNS
-/// names, and never for an address.
-pub(super) fn is_for_host(certificate: &Certificate, host: &GeneralName) -> bool {
-    let names = &certificate.alternative_names;
-    let is_dns = |name: &GeneralName| matches!(name, GeneralName::Dns(_));
-    match host {
-        GeneralName::Dns(host) if !names.iter().any(is_dns) => {
-            certificate.subject.common_name().is_some_and(|name| covers(&name.to_ascii_lowercase(), host))
-        }
-        _ => names.iter().any(|name| match (name, host) {
-            (GeneralName::Dns(name), GeneralName::Dns(host)) => covers(name, host),
-            (GeneralName::Address(own), GeneralName::Address(address)) => own == address,
-            _ => false,
-        }),
-    }
-}
-
-/// A star stands for any part of the first label, if another label follows.
-fn covers(pattern: &str, host: &str) -> bool {
-    let (Some((first, domain)), Some((label, parent))) = (pattern.split_once('.'), host.split_once('.'))
-    else {
-        return pattern == host;
-    };
-    let is_label = match first.split_once('*') {
-        Some((start, end)) => label.strip_prefix(start).is_some_and(|rest| rest.ends_with(end)),
-        None => first == label,
-    };
-    is_label && domain == parent
 }
 
 fn parts(name: &Name, write: fn(&AttributeTypeAndValue) -> Option<String>) -> der::Result<Vec<String>> {
@@ -227,28 +197,4 @@ fn escape(text: &str) -> String {
         }
     }
     escaped
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_star_covers_one_label() {
-        for (pattern, host) in
-            [("*.a.test", "b.a.test"), ("*.brokers", "b.brokers"), ("b*1.test", "b-1.test")]
-        {
-            assert!(covers(pattern, host), "{pattern} {host}");
-        }
-        let others = [
-            ("*", "a"),
-            ("*.test", "test"),
-            ("*.test", "a.b.test"),
-            ("a.*", "a.test"),
-            ("ab*ba.test", "aba.test"),
-        ];
-        for (pattern, host) in others {
-            assert!(!covers(pattern, host), "{pattern} {host}");
-        }
-    }
 }

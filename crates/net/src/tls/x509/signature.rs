@@ -8,7 +8,7 @@ use x509_cert::der::asn1::{AnyRef, BitStringRef, ObjectIdentifier, UintRef};
 use x509_cert::der::{self, Decode, Encode};
 
 use super::asn1::{self, malformed};
-use super::rare;
+use crate::tls::rare;
 
 const RSA: &str = "1.2.840.113549.1.1.1";
 const RSA_PSS: &str = "1.2.840.113549.1.1.10";
@@ -33,17 +33,17 @@ const SCHEMES: [(SignatureScheme, Algorithm, Option<Curve>); 10] = [
 
 /// A certificate or a revocation list, as far as its signature goes.
 #[derive(Debug)]
-pub(super) struct Signed {
-    pub(super) message: Vec<u8>,
+pub(crate) struct Signed {
+    pub(crate) message: Vec<u8>,
     /// The encoded `AlgorithmIdentifier`.
-    pub(super) algorithm: Vec<u8>,
-    pub(super) signature: Vec<u8>,
+    pub(crate) algorithm: Vec<u8>,
+    pub(crate) signature: Vec<u8>,
 }
 
 #[derive(Debug)]
-pub(super) struct PublicKey {
+pub(crate) struct PublicKey {
     kind: Kind,
-    pub(super) bytes: Vec<u8>,
+    pub(crate) bytes: Vec<u8>,
 }
 
 #[derive(Debug, PartialEq)]
@@ -57,14 +57,14 @@ enum Kind {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(super) enum Curve {
+pub(crate) enum Curve {
     P256,
     P384,
     P521,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(super) enum Hash {
+pub(crate) enum Hash {
     Sha256,
     Sha384,
     Sha512,
@@ -80,7 +80,7 @@ enum Algorithm {
 }
 
 /// Returns the schemes that this build can check.
-pub(super) fn schemes() -> Vec<SignatureScheme> {
+pub(crate) fn schemes() -> Vec<SignatureScheme> {
     let known =
         SCHEMES.iter().filter(|(_, _, curve)| cfg!(feature = "pkcs12") || *curve != Some(Curve::P521));
     known.map(|(scheme, ..)| *scheme).collect()
@@ -88,7 +88,7 @@ pub(super) fn schemes() -> Vec<SignatureScheme> {
 
 impl Signed {
     /// Also returns the fields that are signed.
-    pub(super) fn parse(bytes: &[u8]) -> der::Result<(Self, Vec<AnyRef<'_>>)> {
+    pub(crate) fn parse(bytes: &[u8]) -> der::Result<(Self, Vec<AnyRef<'_>>)> {
         let [body, algorithm, signature] = asn1::sequence(bytes)?[..] else { return Err(malformed()) };
         let signed =
             Self { message: body.to_der()?, algorithm: algorithm.to_der()?, signature: bits(signature)? };
@@ -96,7 +96,7 @@ impl Signed {
     }
 
     /// Returns whether the key made the signature, or why that cannot be told.
-    pub(super) fn is_by(&self, key: &PublicKey) -> Result<bool, String> {
+    pub(crate) fn is_by(&self, key: &PublicKey) -> Result<bool, String> {
         let algorithm = AnyRef::from_der(&self.algorithm).and_then(identifier);
         let (id, parameters) = algorithm.map_err(|_| "its signature algorithm cannot be read".to_owned())?;
         key.verify(Algorithm::named(&id, parameters)?, &self.message, &self.signature)
@@ -104,7 +104,7 @@ impl Signed {
 }
 
 impl PublicKey {
-    pub(super) fn parse(info: AnyRef<'_>) -> der::Result<Self> {
+    pub(crate) fn parse(info: AnyRef<'_>) -> der::Result<Self> {
         let [algorithm, key] = asn1::items(info)?[..] else { return Err(malformed()) };
         let (id, parameters) = identifier(algorithm)?;
         let curve = parameters.and_then(|curve| asn1::decode::<ObjectIdentifier>(curve).ok());
@@ -127,7 +127,7 @@ impl PublicKey {
     }
 
     /// Checks that the key is strong, and of a kind whose signatures can be checked.
-    pub(super) fn check(&self) -> Result<(), String> {
+    pub(crate) fn check(&self) -> Result<(), String> {
         match &self.kind {
             Kind::Rsa | Kind::Pss(_) => match self.rsa_bits().map_err(|_| "its RSA key cannot be read")? {
                 bits if RSA_BITS.contains(&bits) => Ok(()),
@@ -144,7 +144,7 @@ impl PublicKey {
     }
 
     /// Checks that the key can also sign a handshake.
-    pub(super) fn check_for_handshakes(&self) -> Result<(), String> {
+    pub(crate) fn check_for_handshakes(&self) -> Result<(), String> {
         match self.kind {
             Kind::Pss(_) => {
                 Err("its key is for RSA-PSS alone, which is supported only in authorities".to_owned())
@@ -154,7 +154,7 @@ impl PublicKey {
     }
 
     /// Returns whether this key signed a handshake. TLS 1.3 ties each hash to one curve, and has no PKCS#1.
-    pub(super) fn signed_handshake(
+    pub(crate) fn signed_handshake(
         &self,
         scheme: SignatureScheme,
         is_tls_13: bool,
