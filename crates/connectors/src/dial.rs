@@ -27,7 +27,7 @@ pub(crate) struct Address {
 
 impl Address {
     pub(crate) async fn dial(&self) -> io::Result<TcpStream> {
-        let stream = TcpStream::connect((self.host.as_str(), self.port)).await?;
+        let stream = TcpStream::connect(klamm_net::resolve(&self.host, self.port).await?.as_slice()).await?;
         stream.set_nodelay(true)?;
         rustix::net::sockopt::set_socket_keepalive(&stream, true)?;
         rustix::net::sockopt::set_tcp_keepidle(&stream, crate::limits::KEEPALIVE_IDLE)?;

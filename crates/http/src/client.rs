@@ -1,13 +1,14 @@
-//! HTTP clients that use the same cryptography and root certificates as the rest of Klamm.
+//! HTTP clients that use the same cryptography, root certificates and resolver as the rest of Klamm.
 
 use klamm_net::tls::{self, TlsConnector};
+use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 
 /// Returns a builder for a client that trusts the machine's root certificates.
 ///
 /// The client also builds on a machine without any, such as an empty container: `http://` works there, and
 /// `https://` fails at the handshake. The builder's own options for TLS have no effect.
 pub fn client_builder() -> reqwest::ClientBuilder {
-    reqwest::Client::builder().tls_backend_preconfigured(tls::machine_config())
+    builder().tls_backend_preconfigured(tls::machine_config())
 }
 
 /// Returns a builder like [`client_builder`] that takes further authorities and an identity. reqwest needs a
@@ -15,11 +16,25 @@ pub fn client_builder() -> reqwest::ClientBuilder {
 pub fn client_builder_for_own_trust() -> reqwest::ClientBuilder {
     tls::install_provider();
     let roots = tls::machine_roots();
-    reqwest::Client::builder()
-        .tls_certs_only(roots.iter().filter_map(|root| reqwest::Certificate::from_der(root).ok()))
+    builder().tls_certs_only(roots.iter().filter_map(|root| reqwest::Certificate::from_der(root).ok()))
 }
 
 /// Returns a builder for a client that uses the trust store and the key store of `ssl.*` settings.
 pub fn client_builder_with(tls: &TlsConnector) -> reqwest::ClientBuilder {
-    reqwest::Client::builder().tls_backend_preconfigured(std::sync::Arc::unwrap_or_clone(tls.config()))
+    builder().tls_backend_preconfigured(std::sync::Arc::unwrap_or_clone(tls.config()))
+}
+
+fn builder() -> reqwest::ClientBuilder {
+    reqwest::Client::builder().dns_resolver(std::sync::Arc::new(SharedResolver))
+}
+
+struct SharedResolver;
+
+impl Resolve for SharedResolver {
+    fn resolve(&self, name: Name) -> Resolving {
+        // reqwest replaces port 0 with that of the URL.
+        Box::pin(
+            async move { Ok(Box::new(klamm_net::resolve(name.as_str(), 0).await?.into_iter()) as Addrs) },
+        )
+    }
 }

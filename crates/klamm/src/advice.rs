@@ -44,6 +44,19 @@ impl From<RequestError> for Failure {
                     "{error}; check that security.protocol in --command-config is the listener's"
                 ))
             }
+            // Only the cluster's own answer gives an address a broker's id.
+            RequestError::Connect(
+                ConnectError::Dial { ref broker, .. } | ConnectError::TimedOut { ref broker, .. },
+            ) if broker.id.is_some() => Failure::new(format!(
+                "{error}; the cluster itself names this address, so if that broker runs, its \
+                     advertised.listeners must name one that this machine can reach"
+            )),
+            // The look-up of the name or the credentials have failed, and the error says which.
+            RequestError::Connect(ConnectError::Dial { ref source, .. })
+                if source.raw_os_error().is_none() =>
+            {
+                Failure::new(error.to_string())
+            }
             RequestError::Connect(ConnectError::Dial { .. } | ConnectError::TimedOut { .. }) => {
                 Failure::new(format!(
                     "{error}; is a broker running there? klamm start runs one, --bootstrap-server names another"
@@ -149,6 +162,21 @@ mod tests {
         assert_eq!(done, [("a", 1)]);
         let message = result.unwrap_err().to_string();
         assert_eq!(message, "topic b: INVALID_TOPIC_EXCEPTION: bad name; topic c: INVALID_REQUEST");
+    }
+
+    #[test]
+    fn an_address_that_the_cluster_has_named_is_blamed_on_advertised_listeners() {
+        let said = |id, source: std::io::Error| {
+            let broker = klamm_client::BrokerName { id, host: "kafka".into(), port: 9092 };
+            Failure::from(RequestError::Connect(ConnectError::Dial { broker, source: source.into() }))
+                .to_string()
+        };
+        let refused = || std::io::Error::from_raw_os_error(111);
+        let unknown = || std::io::Error::other("the look-up of kafka failed");
+        assert!(said(Some(1), refused()).contains("advertised.listeners"));
+        assert!(said(Some(1), unknown()).contains("advertised.listeners"));
+        assert!(said(None, refused()).contains("is a broker running there?"));
+        assert!(said(None, unknown()).ends_with("the look-up of kafka failed"));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Sockets: listening, dialling, TLS, framing and sending.
+//! Sockets: listening, looking names up, dialling, TLS, framing and sending.
 //!
 //! This is the only crate that names sockets. The rest of Klamm sees a [`Network`] (the seam that a
 //! simulation replaces), [`Stream`]s, and two buffers: [`Inbound`] cuts frames out of what a peer sends,
@@ -16,6 +16,7 @@ mod inbound;
 mod network;
 mod outbound;
 pub mod peer;
+mod resolver;
 mod security_settings;
 mod stream;
 pub mod tls;
@@ -24,5 +25,6 @@ pub use buffer_pool::BufferPool;
 pub use inbound::{FrameError, Inbound};
 pub use network::{Accepted, BoxFuture, Listener, Network, SocketBuffers, TcpNetwork, limit_blocked_writes};
 pub use outbound::{FileSlice, FileSource, Outbound};
+pub use resolver::resolve;
 pub use security_settings::{HeldToken, SecuritySettings, SettingError};
 pub use stream::{AsyncStream, Cutter, Stream};

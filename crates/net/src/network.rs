@@ -2,12 +2,13 @@
 
 use std::future::Future;
 use std::io;
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
+use crate::resolver::{self, resolve};
 use crate::{Cutter, Stream};
 
 /// A future behind the seam.
@@ -32,6 +33,11 @@ pub trait Network: Send + Sync {
     /// # Errors
     /// Those of the last address tried, or of the look-up.
     fn dial<'a>(&'a self, host: &'a str, port: u16) -> BoxFuture<'a, io::Result<Stream>>;
+
+    /// Returns whether a dial of this host waits for the look-up of its name, and so has not tried the host yet.
+    fn is_looking_up(&self, _host: &str) -> bool {
+        false
+    }
 
     /// The name that this machine has among others; none where it has no name of its own.
     fn host_name(&self) -> Option<String> {
@@ -153,21 +159,15 @@ impl Network for TcpNetwork {
         })
     }
 
+    fn is_looking_up(&self, host: &str) -> bool {
+        resolver::is_looking_up(host)
+    }
+
     fn host_name(&self) -> Option<String> {
         let system = rustix::system::uname();
         let name = system.nodename().to_str().ok()?;
         (!name.is_empty() && name != UNNAMED).then(|| name.to_owned())
     }
-}
-
-/// A host's addresses. A literal address is not looked up; a name is, on a helper thread.
-async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
-    if let Ok(ip) = host.trim_matches(['[', ']']).parse() {
-        return Ok(vec![SocketAddr::new(ip, port)]);
-    }
-    let name = (host.to_owned(), port);
-    let found = tokio::task::spawn_blocking(move || name.to_socket_addrs()).await;
-    Ok(found.map_err(io::Error::other)??.collect())
 }
 
 impl Listener for TcpListener {

@@ -51,7 +51,7 @@ pub(crate) struct ControllerUnavailable {
     api: ApiKey,
     after_ms: u64,
     /// What went wrong last.
-    last: Option<PeerError>,
+    last: Option<String>,
 }
 
 /// A node's way to the active controller.
@@ -102,7 +102,12 @@ impl ControllerClient {
         };
         let answer = self.until_controller_answers(deadline, attempt).await;
         let after_ms = timeout.as_millis() as u64;
-        answer.ok_or_else(|| ControllerUnavailable { api: R::KEY, after_ms, last: last.into_inner() })
+        answer.ok_or_else(|| {
+            // If no controller was known, nobody was asked. The search for one has the reasons then.
+            let last = last.into_inner().map(|error| error.to_string());
+            let last = last.or_else(|| self.controllers.dialer().last_errors());
+            ControllerUnavailable { api: R::KEY, after_ms, last }
+        })
     }
 
     /// Repeats `attempt` with the active controller until it yields an answer; `None` if the deadline passes

@@ -1,16 +1,24 @@
 //! Opens connections to other nodes with the certificate and the login of one listener.
+//!
+//! Callers retry quietly. So the dialer keeps each address's last error, and logs one that lasts.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_net::peer::{Link, LinkSecurity, PeerConnection, PeerError};
+use klamm_net::peer::{Link, LinkSecurity, PeerAddress, PeerConnection, PeerError};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::environment::Environment;
 use crate::limits::{PEER_FRAME_BYTES_MAX, PEER_REFUSAL_LOG_INTERVAL_MS};
 use crate::worker_threads::worker_pool;
+
+/// A node that restarts is back sooner than this, and is not warned of.
+const WARN_AFTER: Duration = Duration::from_secs(5);
+/// The warning is repeated this often, and an address that was not dialled for so long is forgotten.
+const REPEAT_AFTER: Duration = Duration::from_secs(60);
 
 /// A listener's certificate and login, which may be reloaded at any time.
 pub(crate) trait Outgoing: Send + Sync {
@@ -21,12 +29,20 @@ pub(crate) trait Outgoing: Send + Sync {
 pub(crate) struct Dialer {
     /// `None` dials in plaintext.
     listener: Option<Arc<dyn Outgoing>>,
-    warned_at: Mutex<Option<Instant>>,
+    failures: Mutex<BTreeMap<PeerAddress, Failure>>,
+}
+
+/// The dials of one address that have failed since the last that did not.
+struct Failure {
+    since: Instant,
+    last_at: Instant,
+    warned_at: Option<Instant>,
+    last_error: String,
 }
 
 impl Dialer {
     pub(crate) fn new(listener: Option<Arc<dyn Outgoing>>) -> Self {
-        Self { listener, warned_at: Mutex::default() }
+        Self { listener, failures: Mutex::default() }
     }
 
     /// Opens a connection. `client_id` is how this node names itself.
@@ -39,25 +55,75 @@ impl Dialer {
         timeout: Duration,
     ) -> Result<PeerConnection, PeerError> {
         let security = self.listener.as_ref().map(|listener| listener.outgoing()).unwrap_or_default();
+        let began = Instant::now();
         let link = Link::dial(&*environment.network, host, port, client_id, &security, timeout).await;
-        if let Err(error @ (PeerError::Authentication { .. } | PeerError::NoCredentials { .. })) = &link {
-            self.warn(error);
+        let address = PeerAddress { host: host.to_owned(), port };
+        match &link {
+            Ok(_) => drop(self.failures.lock().remove(&address)),
+            Err(error) => {
+                if let Some(warning) = self.note(address, error, began, Instant::now()) {
+                    tracing::warn!("{warning}");
+                }
+            }
         }
         Ok(PeerConnection::resume(link?, worker_pool(), PEER_FRAME_BYTES_MAX))
     }
 
-    /// Callers retry quietly, as for a node that is down. A refusal needs the operator, so it is logged here.
-    fn warn(&self, error: &PeerError) {
-        let mut warned_at = self.warned_at.lock();
-        if warned_at.is_none_or(|at| at.elapsed() >= Duration::from_millis(PEER_REFUSAL_LOG_INTERVAL_MS)) {
-            *warned_at = Some(Instant::now());
-            tracing::warn!("{error}");
-        }
+    /// Returns the last error of each address that cannot be dialled at present; `None` if there is none.
+    pub(crate) fn last_errors(&self) -> Option<String> {
+        let failures = self.failures.lock();
+        let present = failures.values().filter(|failure| failure.last_at.elapsed() < REPEAT_AFTER);
+        let errors: Vec<_> = present.map(|failure| failure.last_error.as_str()).collect();
+        (!errors.is_empty()).then(|| errors.join("; "))
+    }
+
+    /// Notes a failed dial. Returns the warning that is due.
+    fn note(&self, address: PeerAddress, error: &PeerError, began: Instant, now: Instant) -> Option<String> {
+        let mut failures = self.failures.lock();
+        failures.retain(|_, failure| began.saturating_duration_since(failure.last_at) < REPEAT_AFTER);
+        let first = Failure { since: began, last_at: now, warned_at: None, last_error: String::new() };
+        let failure = failures.entry(address).or_insert(first);
+        (failure.last_at, failure.last_error) = (now, error.to_string());
+        let has_rested = |interval| failure.warned_at.is_none_or(|at| now - at >= interval);
+        let lasted = now - failure.since;
+        let warning = match error {
+            // A refused login needs the operator, so it is logged at once.
+            PeerError::Authentication { .. } | PeerError::NoCredentials { .. } => {
+                has_rested(Duration::from_millis(PEER_REFUSAL_LOG_INTERVAL_MS)).then(|| error.to_string())
+            }
+            _ => (lasted >= WARN_AFTER && has_rested(REPEAT_AFTER))
+                .then(|| format!("{error}; this node has tried for {} s, and goes on", lasted.as_secs())),
+        }?;
+        failure.warned_at = Some(now);
+        Some(warning)
     }
 }
 
 impl fmt::Debug for Dialer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Dialer").finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failure_that_lasts_is_named_once_a_minute() {
+        let (dialer, start) = (Dialer::new(None), Instant::now());
+        let peer = PeerAddress { host: "node.test".to_owned(), port: 9093 };
+        let error =
+            PeerError::Refused { peer: peer.clone(), source: std::io::ErrorKind::ConnectionRefused.into() };
+        let warning_at = |seconds| {
+            let now = start + Duration::from_secs(seconds);
+            dialer.note(peer.clone(), &error, now, now)
+        };
+        let warnings: Vec<_> = [0, 4, 5, 6, 64, 65, 200].into_iter().filter_map(warning_at).collect();
+        let expected = [5, 65].map(|seconds| {
+            format!("node.test:9093 refuses connections; this node has tried for {seconds} s, and goes on")
+        });
+        assert_eq!(warnings, expected);
+        assert_eq!(dialer.last_errors().unwrap(), "node.test:9093 refuses connections");
     }
 }

@@ -15,7 +15,11 @@ pub(crate) enum Reach {
     Silent,
 }
 
+/// Dials a port. The limit begins once the host has an address, because slow name servers say nothing of the host.
 pub(crate) async fn reach(environment: &Environment, host: &str, port: u16, limit: Duration) -> Reach {
+    if environment.network.resolve(host, port).await.is_err() {
+        return Reach::Silent;
+    }
     match tokio::time::timeout(limit, environment.network.dial(host, port)).await {
         Ok(Ok(_)) => Reach::Accepts,
         // A sick node resets what it accepts, at times before the dial has returned.

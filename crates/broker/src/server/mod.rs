@@ -314,10 +314,14 @@ async fn join(
 }
 
 fn say_what_is_waited_for(broker: &Broker) {
+    let errors = broker.controller_client().controllers().dialer().last_errors();
+    let errors = errors.map(|errors| format!(": {errors}")).unwrap_or_default();
     match broker.controller().leader_id() {
-        -1 => tracing::warn!("waiting for an active controller"),
+        -1 => tracing::warn!("waiting for an active controller{errors}"),
         controller_id => {
-            tracing::warn!("waiting for controller {controller_id} to accept this node's registration")
+            tracing::warn!(
+                "waiting for controller {controller_id} to accept this node's registration{errors}"
+            )
         }
     }
 }

@@ -3,6 +3,7 @@
 //! A client that runs for long waits for its cluster to come back. A command-line user should learn at once
 //! that no broker listens. `refusal_timeout_ms` ends such a wait, as long as the cluster has never answered.
 
+use std::io::ErrorKind;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -25,7 +26,9 @@ impl Outage {
     /// Notes what every known address has answered. Silence is no refusal.
     pub(super) fn note(&self, answers: Vec<ConnectError>) {
         let mut refused = self.0.lock();
-        if !answers.iter().all(|answer| matches!(answer, ConnectError::Dial { .. })) {
+        // A dial that timed out still waits for the look-up of its name.
+        let is_refusal = |answer: &ConnectError| matches!(answer, ConnectError::Dial { source, .. } if source.kind() != ErrorKind::TimedOut);
+        if !answers.iter().all(is_refusal) {
             *refused = None;
         } else if refused.is_none() {
             *refused = Some(Refused { since: Instant::now(), answers });

@@ -62,9 +62,17 @@ impl Link {
             link.log_in(timeout).await?;
             Ok(link)
         };
-        tokio::time::timeout(timeout, opening)
-            .await
-            .unwrap_or_else(|_| Err(PeerError::timed_out(&peer, timeout)))
+        match tokio::time::timeout(timeout, opening).await {
+            Ok(opened) => opened,
+            Err(_) if network.is_looking_up(host) => {
+                let reason = format!(
+                    "the name servers have not answered for {host} within {} ms",
+                    timeout.as_millis()
+                );
+                Err(PeerError::Unreachable { peer, source: io::Error::new(io::ErrorKind::TimedOut, reason) })
+            }
+            Err(_) => Err(PeerError::timed_out(&peer, timeout)),
+        }
     }
 
     /// Returns the stream, for a caller that has many requests in flight at once.
