@@ -46,9 +46,7 @@ class Elsewhere(unittest.TestCase):
         file = stage.file("kafka", secured(stage, "SASL_PLAINTEXT", self.broker))
         formatting = ["kafka.tools.StorageTool", "format", "-c", file, "--cluster-id", klamm("random-uuid").strip()]
         subprocess.run([*java, *formatting], check=True, capture_output=True)
-        stage.processes.append(
-            Process(self.stage.folder / "kafka.log", [*java, "kafka.Kafka", file])
-        )
+        stage.processes.append(Process(stage.folder / "kafka.log", [*java, "kafka.Kafka", file]))
         login = {"bootstrap.servers": self.broker, "security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN"}
         login["sasl.jaas.config"] = f"{MODULE};"
         rule = [

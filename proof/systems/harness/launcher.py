@@ -16,11 +16,11 @@ import sys
 import tempfile
 import urllib.error
 import urllib.request
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from harness.waiting import until
+from harness.waiting import PATIENCE_SECONDS, until
 
 KLAMM = os.path.abspath(shutil.which(named := os.environ.get("KLAMM", "klamm")) or named)
 CACHE = Path(os.environ.get("KLAMM_PEERS", Path.home() / ".cache/klamm-peers"))
@@ -132,6 +132,10 @@ class Process(subprocess.Popen[bytes]):
         has_input: bool = False,
     ) -> None:
         self.log_file = log
+        # Starts the same command once more.
+        self.again: Callable[[], Process] = lambda: Process(
+            log, command, environment=environment, user=user, has_input=has_input
+        )
         with log.open("ab") as output:
             self.log_start = output.tell()
             super().__init__(
@@ -150,7 +154,7 @@ class Process(subprocess.Popen[bytes]):
         """Returns the output of this process, without that of earlier ones in the same file."""
         return self.log_file.read_bytes()[self.log_start :].decode(errors="replace")
 
-    def wait_for(self, pattern: str) -> str:
+    def wait_for(self, pattern: str, seconds: float = PATIENCE_SECONDS) -> str:
         """Returns the first match of a regular expression in the log. Fails at once if the process has ended."""
 
         def search() -> re.Match[str] | None:
@@ -161,7 +165,7 @@ class Process(subprocess.Popen[bytes]):
             return found
 
         try:
-            found = until(search, what=repr(pattern), pause=0.05)
+            found = until(search, seconds=seconds, what=repr(pattern), pause=0.05)
         except AssertionError as error:
             raise AssertionError(f"{self.log_file.name}: {error}\n{self.log()[-4000:]}") from None
         assert found
@@ -182,13 +186,19 @@ class Process(subprocess.Popen[bytes]):
 
 
 def start_node(
-    file: Path, cluster_id: str, *, environment: Mapping[str, str] | None = None, wrapper: Sequence[object] = ()
+    file: Path,
+    cluster_id: str,
+    *,
+    environment: Mapping[str, str] | None = None,
+    wrapper: Sequence[object] = (),
+    format_options: Sequence[str] = (),
 ) -> Process:
     """Formats and starts a node of a cluster. Its log is named after its file of settings.
 
     It does not wait, because a voter is ready only when a majority has started.
     """
-    run(KLAMM, "format", "--config", file, f"--cluster-id={cluster_id}", folder=file.parent, environment=environment)
+    options = [f"--cluster-id={cluster_id}", *format_options]
+    run(KLAMM, "format", "--config", file, *options, folder=file.parent, environment=environment)
     return Process(file.with_suffix(".log"), [*wrapper, KLAMM, "start", "--config", file], environment=environment)
 
 

@@ -1,0 +1,1 @@
+"""Apache Kafka on a folder that Klamm has filled to its limits."""
