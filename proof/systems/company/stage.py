@@ -15,9 +15,7 @@ os.environ["no_proxy"] = "127.0.0.1,localhost"
 
 
 def klamm(*arguments: str) -> str:
-    """Returns the lines that a command prints."""
-    output = run(KLAMM, *arguments, seconds=PATIENCE_SECONDS)
-    return output and output + "\n"
+    return run(KLAMM, *arguments, seconds=PATIENCE_SECONDS, keeps_newlines=True)
 
 
 def string(text: str) -> bytes:

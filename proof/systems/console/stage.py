@@ -33,8 +33,9 @@ class Stage(ExitStack):
 
     def run(self, words: str, *more: str, text: str = "") -> str:
         command = [KLAMM, *words.split(), *more]
-        output = run(*command, text=text, folder=self.folder, environment=self.environment, seconds=60)
-        return output and output + "\n"
+        return run(
+            *command, text=text, folder=self.folder, environment=self.environment, seconds=60, keeps_newlines=True
+        )
 
     def start(self, name: str, words: str, program: Path | None = None) -> Process:
         command = [program or KLAMM, *words.split()]

@@ -84,6 +84,7 @@ def run(
     folder: Path | None = None,
     environment: Mapping[str, str] | None = None,
     seconds: float | None = None,
+    keeps_newlines: bool = False,
 ) -> str:
     """Returns the output of a command that gets `text` as its input. Raises OSError if the command fails."""
     done = subprocess.run(
@@ -99,7 +100,7 @@ def run(
     )
     if done.returncode:
         raise OSError(f"{command[0]} failed: {done.stderr}{done.stdout}")
-    return done.stdout.rstrip("\n")
+    return done.stdout if keeps_newlines else done.stdout.rstrip("\n")
 
 
 def http(method: str, url: str, body: str = "") -> tuple[int, str]:
