@@ -50,7 +50,7 @@ pub(crate) struct Arguments {
     pub(crate) list: bool,
 
     /// Scorecards of earlier runs as JSON, for the checks and brokers that are not run now; the first that
-    /// has a score counts
+    /// has a score counts. Each score keeps the version that earned it
     #[arg(long, value_name = "FILE", num_args = 1..)]
     pub(crate) rest_from: Vec<PathBuf>,
 

@@ -50,7 +50,7 @@ pub(crate) enum Fault {
         expected: String,
         came: String,
     },
-    /// This machine or this run lacks what the check needs.
+    /// This machine or this run lacks what the check needs. It fails the check unless `skips` allows it.
     Skipped(String),
 }
 

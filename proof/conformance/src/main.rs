@@ -21,11 +21,13 @@ use serde_json::Value;
 mod arguments;
 mod check;
 mod clients;
+mod machine;
 mod nodes;
 mod peers;
 mod program;
 mod schedule;
 mod scorecard;
+mod skips;
 mod stage;
 mod subject;
 mod transcript;
@@ -34,7 +36,7 @@ use arguments::Arguments;
 use check::Check;
 use nodes::Software;
 use peers::Peers;
-use scorecard::Scorecard;
+use scorecard::{Origin, Scorecard};
 use subject::{Run, Subject};
 
 fn main() -> ExitCode {
@@ -48,7 +50,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Whether nothing failed.
+/// Whether the checks that ran now are clean. Scores of earlier runs neither pass nor fail this one.
 fn run(arguments: &Arguments) -> Result<bool, Box<dyn Error>> {
     let all = clients::all();
     let checks: Vec<&Check> = all.iter().filter(|check| arguments.selects(check)).collect();
@@ -66,11 +68,20 @@ fn run(arguments: &Arguments) -> Result<bool, Box<dyn Error>> {
         Run { peers: &peers, is_full: arguments.full, jobs: arguments.jobs.get(), transcripts: &transcripts };
     let mut card = Scorecard::new(&checks);
     for subject in subjects(arguments)? {
-        card.add(subject.name(), subject.run(&checks, &run, say)?);
+        let version = subject.version()?;
+        if arguments.write_compatibility.is_some() && !subject.is_identified_by(&version) {
+            return Err(format!(
+                "the page must name the commit, and `{version}` has none; build from a checkout"
+            )
+            .into());
+        }
+        let origin = Origin { version, was_machine_idle: machine::is_idle() };
+        card.add(subject.name(), subject.run(&checks, &run, &origin, say)?);
     }
-    let card = card.with_rest_from(&all, &earlier);
-    report(arguments, &card)?;
-    Ok(card.is_clean())
+    let is_clean = card.is_clean();
+    say(&format!("\n{}", scorecard::table(&card)))?;
+    write(arguments, &card.with_rest_from(&all, &earlier))?;
+    Ok(is_clean)
 }
 
 fn read_earlier(path: &Path) -> Result<Value, Box<dyn Error>> {
@@ -79,8 +90,7 @@ fn read_earlier(path: &Path) -> Result<Value, Box<dyn Error>> {
     Ok(serde_json::from_str(&text).map_err(|error| said(&error))?)
 }
 
-fn report(arguments: &Arguments, card: &Scorecard) -> Result<(), Box<dyn Error>> {
-    say(&format!("\n{}", scorecard::table(card)))?;
+fn write(arguments: &Arguments, card: &Scorecard) -> Result<(), Box<dyn Error>> {
     if let Some(path) = &arguments.json {
         fs::write(path, format!("{:#}\n", scorecard::json(card)))?;
     }

@@ -4,17 +4,20 @@ use std::fs;
 use std::io;
 use std::panic::resume_unwind;
 use std::path::Path;
+use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::Instant;
 
+use klamm_peers::jars::Jars;
 use tempfile::TempDir;
 
 use crate::check::{Check, Fault, Needs, Verdict};
 use crate::nodes::{Node, NodeFolder, Software};
 use crate::peers::Peers;
 use crate::schedule::{Schedule, Series};
-use crate::scorecard::{Outcome, Score, progress};
+use crate::scorecard::{Origin, Outcome, Score, progress};
+use crate::skips;
 use crate::stage::Stage;
 use crate::transcript::Transcript;
 
@@ -54,14 +57,38 @@ impl Subject {
         }
     }
 
+    /// Returns what is tested, as `klamm 0.1.0 (75f4ba5c)` or `4.4.0`.
+    pub(crate) fn version(&self) -> io::Result<String> {
+        Ok(match self {
+            Self::Address(_) => "unknown".to_owned(),
+            Self::Software(Software::Kafka) => Jars::BROKER.version.to_owned(),
+            Self::Software(Software::Klamm(binary)) => {
+                String::from_utf8_lossy(&Command::new(binary).arg("--version").output()?.stdout)
+                    .trim()
+                    .to_owned()
+            }
+        })
+    }
+
+    /// Whether a reader can find the code by this version. Klamm's has the commit in brackets.
+    pub(crate) fn is_identified_by(&self, version: &str) -> bool {
+        matches!(self, Self::Software(Software::Kafka)) || version.ends_with(')')
+    }
+
     /// Runs the checks, `say`ing how each went. Returns the scores in the order of the checks.
-    pub(crate) fn run(&self, checks: &[&Check], run: &Run<'_>, say: Say) -> io::Result<Vec<Score>> {
+    pub(crate) fn run(
+        &self,
+        checks: &[&Check],
+        run: &Run<'_>,
+        origin: &Origin,
+        say: Say,
+    ) -> io::Result<Vec<Score>> {
         let Schedule { together, alone } = Schedule::new(checks, run.jobs);
         let next = AtomicUsize::new(0);
         let work = || -> io::Result<Vec<(usize, Score)>> {
             let mut scores = Vec::new();
             while let Some(series) = together.get(next.fetch_add(1, Ordering::Relaxed)) {
-                scores.extend(self.run_series(series, run, say)?);
+                scores.extend(self.run_series(series, run, origin, say)?);
             }
             Ok(scores)
         };
@@ -70,12 +97,18 @@ impl Subject {
             workers.into_iter().map(|it| it.join().unwrap_or_else(|panic| resume_unwind(panic))).collect()
         });
         let mut scores = done?.concat();
-        scores.extend(self.run_series(&alone, run, say)?);
+        scores.extend(self.run_series(&alone, run, origin, say)?);
         scores.sort_by_key(|(row, _)| *row);
         Ok(scores.into_iter().map(|(_, score)| score).collect())
     }
 
-    fn run_series(&self, series: &Series<'_>, run: &Run<'_>, say: Say) -> io::Result<Vec<(usize, Score)>> {
+    fn run_series(
+        &self,
+        series: &Series<'_>,
+        run: &Run<'_>,
+        origin: &Origin,
+        say: Say,
+    ) -> io::Result<Vec<(usize, Score)>> {
         let folder = run.transcripts.join(self.name().to_lowercase().replace([' ', ':'], "-"));
         fs::create_dir_all(&folder)?;
         let mut shared = None;
@@ -84,9 +117,9 @@ impl Subject {
             let transcript = Transcript::create(folder.join(check.full_name().replace('/', "-") + ".txt"))?;
             let start = Instant::now();
             let mut figures = Vec::new();
-            let outcome = outcome(self.verdict(check, run, &transcript, &mut shared, &mut figures));
+            let outcome = outcome(check, self.verdict(check, run, &transcript, &mut shared, &mut figures));
             let transcript = transcript.path().to_owned();
-            let score = Score { outcome, took: start.elapsed(), figures, transcript };
+            let score = Score { outcome, took: start.elapsed(), figures, transcript, origin: origin.clone() };
             say(&progress(&self.name(), check, &score))?;
             scores.push((row, score));
         }
@@ -113,7 +146,7 @@ impl Subject {
                 shared.as_ref().map_or("", |shared| &shared.address)
             }
             Needs::Program | Needs::Machine if software.is_none() => {
-                return Err(Fault::Skipped("it starts and kills nodes of its own".to_owned()));
+                return Err(Fault::Skipped(skips::NEEDS_OWN_NODES.to_owned()));
             }
             Needs::Program | Needs::Machine => "",
         };
@@ -136,10 +169,27 @@ impl Subject {
     }
 }
 
-fn outcome(verdict: Verdict) -> Outcome {
+fn outcome(check: &Check, verdict: Verdict) -> Outcome {
     match verdict {
         Ok(()) => Outcome::Pass,
         Err(Fault::Failed { expected, came }) => Outcome::Fail { expected, came },
-        Err(Fault::Skipped(reason)) => Outcome::Skip(reason),
+        Err(Fault::Skipped(reason)) if skips::is_allowed(&check.full_name(), &reason) => {
+            Outcome::Skip(reason)
+        }
+        Err(Fault::Skipped(reason)) => {
+            Outcome::Fail { expected: "the check to run".to_owned(), came: reason }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_missing_client_fails_its_check() {
+        let check = Check::new("kcat", "metadata", Needs::Broker, |_| Ok(()));
+        let skipped = Err(Fault::Skipped("kcat is not installed".to_owned()));
+        assert_eq!(outcome(&check, skipped).word(), "fail");
     }
 }

@@ -66,6 +66,7 @@ fn kgo_tests_through_kills(stage: &Stage<'_>) -> Verdict {
 /// Three nodes that are broker and controller each, and the tests for them.
 fn three<'a>(stage: &'a Stage<'_>) -> Verdict<(Cluster<'a>, Command)> {
     let software = stage.software.ok_or_else(|| Fault::Skipped("it needs nodes of its own".to_owned()))?;
+    only_in_full(stage)?;
     let members = [(software, "broker,controller"); NODES];
     let settings = [("default.replication.factor", "3"), ("min.insync.replicas", "2")];
     let root = stage.scratch().join("cluster");
@@ -75,10 +76,12 @@ fn three<'a>(stage: &'a Stage<'_>) -> Verdict<(Cluster<'a>, Command)> {
     Ok((cluster, command))
 }
 
+fn only_in_full(stage: &Stage<'_>) -> Verdict {
+    if stage.is_full { Ok(()) } else { Err(Fault::Skipped("it takes minutes; --full runs it".to_owned())) }
+}
+
 fn tests(stage: &Stage<'_>, bootstrap: &str, replicas: usize) -> Verdict<Command> {
-    if !stage.is_full {
-        return Err(Fault::Skipped("it takes minutes; --full runs it".to_owned()));
-    }
+    only_in_full(stage)?;
     let package = stage.peers.franz_go()?;
     let mut command = Command::new(package.join("kgo.test"));
     command.args(["-test.v", "-test.timeout=14m"]).current_dir(package);

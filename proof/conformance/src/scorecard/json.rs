@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json as value};
 
-use super::{Outcome, Row, Score, Scorecard};
+use super::{Origin, Outcome, Row, Score, Scorecard};
 use crate::check::Check;
 
 /// Brokers, and for each check the scores in the same order.
@@ -29,6 +29,8 @@ fn score(score: &Score) -> Value {
         "seconds": score.took.as_secs_f64(),
         "figures": score.figures,
         "transcript": score.transcript,
+        "version": score.origin.version,
+        "was_machine_idle": score.origin.was_machine_idle,
     });
     match &score.outcome {
         Outcome::Pass => {}
@@ -65,5 +67,6 @@ fn read_score(score: &Value) -> Option<Score> {
         took: Duration::try_from_secs_f64(score["seconds"].as_f64()?).ok()?,
         figures: figures.collect(),
         transcript: text("transcript")?.into(),
+        origin: Origin { version: text("version")?, was_machine_idle: score["was_machine_idle"].as_bool()? },
     })
 }

@@ -24,12 +24,28 @@ pub(crate) struct Score {
     pub(crate) figures: Vec<String>,
     /// All it ran and saw.
     pub(crate) transcript: PathBuf,
+    pub(crate) origin: Origin,
+}
+
+/// The run that a score comes from. A page may join the scores of several runs.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Origin {
+    /// The broker's version, with the commit for Klamm.
+    pub(crate) version: String,
+    /// Whether no other program used the processors when the run began.
+    pub(crate) was_machine_idle: bool,
 }
 
 impl Score {
     fn not_run() -> Self {
         let outcome = Outcome::Skip("it was not run".to_owned());
-        Self { outcome, took: Duration::ZERO, figures: Vec::new(), transcript: PathBuf::new() }
+        Self {
+            outcome,
+            took: Duration::ZERO,
+            figures: Vec::new(),
+            transcript: PathBuf::new(),
+            origin: Origin::default(),
+        }
     }
 }
 
@@ -81,8 +97,9 @@ impl Scorecard {
     /// Adds the checks and the brokers that only earlier runs have, from their JSON. The first run that has a
     /// score counts.
     pub(crate) fn with_rest_from(self, all: &[Check], earlier: &[Value]) -> Self {
-        let mut brokers = self.brokers.clone();
-        for broker in earlier.iter().flat_map(json::brokers) {
+        // The columns keep their order, whichever broker runs now.
+        let mut brokers: Vec<String> = Vec::new();
+        for broker in earlier.iter().flat_map(json::brokers).chain(self.brokers.iter().map(String::as_str)) {
             if !brokers.iter().any(|known| known == broker) {
                 brokers.push(broker.to_owned());
             }
@@ -107,9 +124,9 @@ impl Scorecard {
         row.scores.get(self.brokers.iter().position(|known| known == broker)?)
     }
 
-    /// Whether nothing failed against the first broker, the one under test.
+    /// Whether something passed and nothing failed against the first broker, the one under test.
     pub(crate) fn is_clean(&self) -> bool {
-        self.count(0, "fail") == 0
+        self.count(0, "fail") == 0 && self.count(0, "pass") > 0
     }
 
     fn count(&self, broker: usize, word: &str) -> usize {
@@ -141,6 +158,7 @@ mod tests {
                 took: Duration::from_millis(1250),
                 figures: vec!["4 of 5".to_owned()],
                 transcript: PathBuf::from("t.txt"),
+                origin: Origin { version: ["klamm 1 (aaaa)", "4.4.0"][i].to_owned(), was_machine_idle: true },
             };
             card.add(broker.to_owned(), outcomes.iter().map(|(_, _, both)| score(&both[i])).collect());
         }
@@ -209,6 +227,38 @@ Apache Kafka: 2 pass, 0 fail, 1 skip
         let page = compatibility(&alone.with_rest_from(&all, &[json(&example())]));
         assert!(page.contains("| kcat | offsets | pass | pass |\n| kcat | new | pass | skip |\n"), "{page}");
         assert!(page.contains("- **kcat new**, Apache Kafka: skipped, it was not run.\n"), "{page}");
+    }
+
+    #[test]
+    fn a_run_of_skips_is_not_clean() {
+        let skip = || Outcome::Skip("it takes minutes".to_owned());
+        assert!(!card(&[("kcat", "list", [skip(), Outcome::Pass])]).is_clean());
+        assert!(
+            card(&[("kcat", "list", [skip(), skip()]), ("kcat", "new", [Outcome::Pass, skip()])]).is_clean()
+        );
+    }
+
+    #[test]
+    fn the_page_says_which_commit_earned_each_score() {
+        let all = ["list", "offsets", "new"].map(|name| Check::new("kcat", name, Needs::Broker, |_| Ok(())));
+        let mut later = Scorecard::new(&[&all[2]]);
+        let origin = Origin { version: "klamm 2 (bbbb)".to_owned(), was_machine_idle: true };
+        later.add("Klamm".to_owned(), vec![Score { outcome: Outcome::Pass, origin, ..Score::not_run() }]);
+        let page = compatibility(&later.with_rest_from(&all, &[json(&example())]));
+        assert!(page.contains("| Klamm | klamm 1 (aaaa) | 2 |\n| Klamm | klamm 2 (bbbb) | 1 |\n"), "{page}");
+        assert!(page.contains("| list | pass | pass |\n"), "{page}");
+        assert!(page.contains("| new | pass, klamm 2 (bbbb) | skip |\n"), "{page}");
+    }
+
+    #[test]
+    fn a_busy_machine_excuses_kafka_but_not_klamm() {
+        let fail = || Outcome::Fail { expected: "an answer".to_owned(), came: "none".to_owned() };
+        let mut card = card(&[("kcat", "list", [fail(), fail()])]);
+        assert!(compatibility(&card).contains("| list | fail | fail |\n"));
+        card.rows[0].scores.iter_mut().for_each(|score| score.origin.was_machine_idle = false);
+        let page = compatibility(&card);
+        assert!(page.contains("| list | fail | no verdict |\n"), "{page}");
+        assert!(page.contains("Apache Kafka: 0 pass, 0 fail, 0 skip, 1 no verdict."), "{page}");
     }
 
     #[test]

@@ -33,14 +33,13 @@ pub(super) struct Siege<'a> {
     folder: NodeFolder,
     node: Node,
     pub(super) memory: MemoryWatch,
-    producer: Option<Producer<'a>>,
+    producer: Producer<'a>,
     bystander: Bystander,
     kib_max: u64,
 }
 
 impl<'a> Siege<'a> {
-    /// A node with these settings, and its normal clients. The producer is left out where no Python can run
-    /// it.
+    /// A node with these settings, and its normal clients.
     pub(super) fn start(stage: &'a Stage<'a>, settings: &[(&str, &str)]) -> Verdict<Self> {
         let software =
             stage.software.ok_or_else(|| Fault::Skipped("it watches a process of its own".to_owned()))?;
@@ -56,14 +55,8 @@ impl<'a> Siege<'a> {
             replication_factor: 1,
             rate: RATE,
         };
-        let producer = match Producer::start(stage, what) {
-            Err(Fault::Skipped(reason)) => {
-                stage.report(format!("no producer ran beside it: {reason}"))?;
-                None
-            }
-            started => Some(started?),
-        };
-        producer.iter().try_for_each(|producer| producer.wait_for(1))?;
+        let producer = Producer::start(stage, what)?;
+        producer.wait_for(1)?;
         let bystander = Bystander::start(folder.address().to_owned());
         let kib_max = if *software == Software::Kafka { KAFKA_KIB_MAX } else { KLAMM_KIB_MAX };
         Ok(Self { stage, folder, node, memory, producer, bystander, kib_max })
@@ -76,11 +69,9 @@ impl<'a> Siege<'a> {
     /// The node still serves everybody as it should, has not grown beyond bounds, and stops in order.
     pub(super) fn end(self) -> Verdict {
         let Self { stage, folder, node, memory, producer, bystander, kib_max } = self;
-        if let Some(producer) = producer {
-            producer.wait_for(100).map_err(|fault| explain(fault, &folder))?;
-            let records = producer.finish()?;
-            stage.report(format!("{records} records of the producer beside it, none lost, none twice"))?;
-        }
+        producer.wait_for(100).map_err(|fault| explain(fault, &folder))?;
+        let records = producer.finish()?;
+        stage.report(format!("{records} records of the producer beside it, none lost, none twice"))?;
         let (answers, slowest) = bystander.finish()?;
         let milliseconds = slowest.as_secs_f64() * 1000.0;
         stage.report(format!(
