@@ -1,10 +1,37 @@
-//! Gives the binary its commit: `KLAMM_COMMIT` if that is set, and otherwise git's.
+//! Tells the binary how it was built, and lets the linker of an optimised build merge identical functions.
 
-use std::path::Path;
+#![allow(clippy::print_stdout, reason = "cargo reads a build script's standard output")]
+
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
-#[allow(clippy::print_stdout, reason = "cargo reads a build script's standard output")]
+/// Each crate compiles its own instances of generic functions, and many of them are the same machine code.
+const MERGE_IDENTICAL_FUNCTIONS: &str = "-Wl,--icf=all";
+
 fn main() {
+    name_version();
+    let opt_level = std::env::var("OPT_LEVEL").unwrap_or_default();
+    println!("cargo::rustc-env=KLAMM_OPT_LEVEL={opt_level}");
+    if opt_level != "0" && linker_takes(MERGE_IDENTICAL_FUNCTIONS) == Some(true) {
+        println!("cargo::rustc-link-arg-bins={MERGE_IDENTICAL_FUNCTIONS}");
+    }
+}
+
+/// Links an empty program with this argument. LLVM's linker has options that GNU's refuses.
+fn linker_takes(argument: &str) -> Option<bool> {
+    let folder = PathBuf::from(std::env::var_os("OUT_DIR")?);
+    std::fs::write(folder.join("probe.rs"), "fn main() {}").ok()?;
+    let mut rustc = Command::new(std::env::var_os("RUSTC")?);
+    rustc.arg(folder.join("probe.rs")).arg("--out-dir").arg(&folder);
+    rustc.arg("--target").arg(std::env::var_os("TARGET")?);
+    let flags = std::env::var("CARGO_ENCODED_RUSTFLAGS").unwrap_or_default();
+    rustc.args(flags.split('\x1f').filter(|flag| !flag.is_empty()));
+    rustc.args(std::env::var("RUSTC_LINKER").map(|linker| format!("-Clinker={linker}")));
+    Some(rustc.arg(format!("-Clink-arg={argument}")).output().ok()?.status.success())
+}
+
+/// The commit is `KLAMM_COMMIT` if that is set, and otherwise git's.
+fn name_version() {
     println!("cargo::rerun-if-env-changed=KLAMM_COMMIT");
     let mut commit = std::env::var("KLAMM_COMMIT").ok().filter(|commit| !commit.is_empty());
     // A copy of these sources inside another repository must not take that one's commit.

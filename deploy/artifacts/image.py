@@ -84,7 +84,6 @@ def configuration(release: Release, binary: Binary, user: int, layers: list[byte
         "title": "klamm",
         "description": SUMMARY,
         "version": release.version,
-        "source": release.repository,
         "licenses": "Apache-2.0 AND GPL-3.0-or-later AND GPL-2.0-only AND LGPL-2.1-or-later AND MPL-2.0",
     }
     return {

@@ -34,13 +34,12 @@ def deb(release: Release, binary: Binary) -> Path:
         "Package": "klamm",
         "Version": release.version,
         "Architecture": binary.debian_architecture,
-        "Maintainer": f"Klamm <{release.repository}>",
+        "Maintainer": "The Klamm project",
         "Installed-Size": sum(len(it.content) for it in tree.values() if isinstance(it, File)) // 1024,
         "Depends": ", ".join(["passwd", *libraries]),
         "Recommends": "ca-certificates, tzdata",
         "Section": "net",
         "Priority": "optional",
-        "Homepage": release.repository,
         "Description": f"{SUMMARY}\n {DESCRIPTION}",
     }
     tree["DEBIAN/control"] = File.of_text("".join(f"{name}: {value}\n" for name, value in control.items()))
@@ -63,7 +62,6 @@ def rpm(release: Release, binary: Binary) -> Path:
         version=release.version,
         summary=SUMMARY,
         description=DESCRIPTION,
-        url=release.repository,
         libraries=f", glibc >= {glibc}, libgcc" if (glibc := binary.glibc) else "",
         files=work / "files",
     )

@@ -109,10 +109,6 @@ class Release:
     def version(self) -> str:
         return self.manifest_value("version")
 
-    @cached_property
-    def repository(self) -> str:
-        return self.manifest_value("repository")
-
     @staticmethod
     def manifest_value(name: str) -> str:
         return str(re.findall(f'^{name} = "(.*)"', (ROOT / "Cargo.toml").read_text(), re.MULTILINE)[0])

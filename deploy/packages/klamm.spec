@@ -11,7 +11,6 @@ Version: $version
 Release: 1
 Summary: $summary
 License: Apache-2.0
-URL: $url
 AutoReqProv: no
 Requires: /usr/sbin/useradd, /usr/sbin/groupadd$libraries
 

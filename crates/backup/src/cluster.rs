@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use klamm_client::unstable::{Fetch, FetchFrom};
 use klamm_client::{Admin, ErrorCode, Topic, TopicPartition, Uuid};
 use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use klamm_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
-use klamm_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use klamm_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use klamm_protocol::messages::{DescribeConfigsRequest, FetchRequest, ListOffsetsRequest};
+use klamm_protocol::messages::{DescribeConfigsRequest, ListOffsetsRequest};
 use tokio::time::{Instant, sleep};
 
 use crate::Error;
@@ -143,25 +143,14 @@ async fn list_offsets(
 }
 
 /// Returns a fetch without a session, for aborted and open transactions too.
-pub(crate) fn fetch_request(offsets: &[(&Led, i64)]) -> FetchRequest<'static> {
-    let max_bytes = FETCH_BYTES as i32;
-    let topics = offsets.chunk_by(|a, b| a.0.name.topic == b.0.name.topic).map(|run| {
-        let partitions = run.iter().map(|(led, fetch_offset)| FetchPartition {
-            partition: led.name.partition,
-            current_leader_epoch: led.leader_epoch,
-            fetch_offset: *fetch_offset,
-            partition_max_bytes: max_bytes,
-            ..Default::default()
-        });
-        let Led { name, topic_id, .. } = run[0].0;
-        FetchTopic {
-            topic: name.topic.to_string().into(),
-            topic_id: *topic_id,
-            partitions: partitions.collect(),
-        }
+pub(crate) fn fetch<'a>(offsets: impl Iterator<Item = (&'a Led, i64)>) -> Fetch<'a> {
+    let partitions = offsets.map(|(led, offset)| FetchFrom {
+        name: &led.name,
+        topic_id: led.topic_id,
+        leader_epoch: led.leader_epoch,
+        offset,
     });
-    let topics = topics.collect();
-    FetchRequest { max_wait_ms: FETCH_WAIT_MS, min_bytes: 1, max_bytes, topics, ..Default::default() }
+    Fetch::new(partitions.collect(), FETCH_BYTES as i32, FETCH_WAIT_MS)
 }
 
 /// Repeats an attempt while the cluster fails it, for at most `patience`.

@@ -1,1 +1,33 @@
-//! Entry points for Klamm's own fuzz targets. They may change in any release.
+//! The entry point for the fuzz target of manifests and catalogs. It may change in any release.
+
+use crate::format::{Catalog, Manifest, decode, encode};
+
+const KEY: &str = "key";
+
+/// Reads an object as a manifest and as a catalog, and checks that it stays the same when it is written again.
+/// Returns whether it is one of the two.
+///
+/// An input that begins as JSON does is compressed first, because a fuzzer cannot get past the checksum.
+pub fn examine_manifest(input: &[u8]) -> bool {
+    let compressed = input
+        .starts_with(b"{")
+        .then(|| zstd::encode_all(input, zstd::DEFAULT_COMPRESSION_LEVEL).expect("memory"));
+    let object = compressed.as_deref().unwrap_or(input);
+    if let Ok(manifest) = decode::<Manifest>(KEY, object) {
+        std::hint::black_box((manifest.lacks(), manifest.bytes(), manifest.newest_point()));
+        let written = encode(&manifest).expect("what was read can be written");
+        assert_eq!(decode(KEY, &written), Ok(manifest));
+        return true;
+    }
+    let Ok(catalog) = decode::<Catalog>(KEY, object) else { return false };
+    for pack in &catalog.packs {
+        let mut end = 0;
+        for (extent, position) in pack.positions() {
+            assert_eq!(position.start, end, "the extents of a pack follow each other");
+            end = position.end;
+            assert!(extent.check(KEY, b"no batch").is_err());
+        }
+        assert_eq!(end, pack.bytes());
+    }
+    true
+}

@@ -1,19 +1,18 @@
-//! SCRAM users. Klamm shows their stored keys to a client with Alter on the cluster, and takes them back; the
-//! broker's `handlers/scram_keys.rs` describes the requests. Apache Kafka shows only their names.
+//! SCRAM users. Klamm shows their stored keys to a client with Alter on the cluster, and takes them back.
+//! Apache Kafka shows only their names.
 
 use std::fmt;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use klamm_client::unstable::{alter_scram_keys, describe_scram_keys};
 use klamm_client::{Admin, ErrorCode};
-use klamm_protocol::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
-use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use klamm_protocol::messages::{AlterUserScramCredentialsRequest, DescribeConfigsRequest};
+use klamm_protocol::extensions::AlterScramKeysRequest;
+use klamm_protocol::extensions::alter_scram_keys_request::UpsertedKeys;
+use klamm_protocol::extensions::describe_scram_keys_response::DescribedKeys;
 use serde::{Deserialize, Serialize};
 
 use crate::Error;
-
-const KEYS_RESOURCE: i8 = 0x4b;
 
 /// A user's password for one mechanism. The names of the fields are a stored format.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,21 +36,10 @@ pub(crate) async fn read(admin: &Admin) -> Result<(Vec<Credential>, Option<Strin
     if names.is_empty() {
         return Ok((names, None));
     }
-    let resource = DescribeConfigsResource {
-        resource_type: KEYS_RESOURCE,
-        resource_name: "".into(),
-        configuration_keys: None,
-    };
-    let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
-    let result = admin.connection(None).await?.call(&request).await?.results.pop().unwrap_or_default();
-    let reason = match result.error_code {
-        ErrorCode::NONE if !result.configs.is_empty() => {
-            let credentials = result.configs.into_iter().filter_map(|entry| {
-                let (mechanism, user) = entry.name.split_once(':')?;
-                let keys = entry.value.map(Into::into);
-                Some(Credential { user: user.to_owned(), mechanism: mechanism.parse().ok()?, keys })
-            });
-            return Ok((credentials.collect(), None));
+    let response = describe_scram_keys(&admin.connection(None).await?).await?;
+    let reason = match response.error_code {
+        ErrorCode::NONE if !response.credentials.is_empty() => {
+            return Ok((response.credentials.iter().map(Credential::of).collect(), None));
         }
         ErrorCode::CLUSTER_AUTHORIZATION_FAILED => {
             "reading them needs an authorizer, and the right Alter on the cluster"
@@ -75,29 +63,35 @@ pub(crate) async fn names(admin: &Admin) -> Result<Vec<Credential>, Error> {
 }
 
 impl Credential {
+    fn of(described: &DescribedKeys<'_>) -> Self {
+        let [salt, stored_key, server_key] = [&described.salt, &described.stored_key, &described.server_key]
+            .map(|bytes| STANDARD.encode(bytes));
+        let keys = Some(format!("{},{salt},{stored_key},{server_key}", described.iterations));
+        Self { user: described.user.to_string(), mechanism: described.mechanism, keys }
+    }
+
     /// Stores the keys in a cluster. A request may name a user only once, so each credential has its own.
     pub(crate) async fn write(&self, admin: &Admin) -> Result<(), Error> {
         let unreadable = || Error::Refused(format!("the keys of user {} cannot be read", self.user));
-        let upsertions = vec![self.upsertion().ok_or_else(unreadable)?];
-        let request = AlterUserScramCredentialsRequest { upsertions, deletions: Vec::new() };
-        let results = admin.connection(None).await?.call(&request).await?.results;
+        let request = AlterScramKeysRequest { credentials: vec![self.upsertion().ok_or_else(unreadable)?] };
+        let results = alter_scram_keys(&admin.connection(None).await?, &request).await?.results;
         results.iter().try_for_each(|it| it.error_code.check()).map_err(|code| {
             let text = format!("the cluster refuses user {}: {code}", self.user);
             if code.is_retriable() { Error::Cluster(text) } else { Error::Refused(text) }
         })
     }
 
-    fn upsertion(&self) -> Option<ScramCredentialUpsertion<'_>> {
+    fn upsertion(&self) -> Option<UpsertedKeys<'_>> {
         let mut fields = self.keys.as_ref()?.split(',');
         let iterations = fields.next()?.parse().ok()?;
         let mut decode = || STANDARD.decode(fields.next()?).ok();
-        let (salt, keys) = (decode()?, [decode()?, decode()?].concat());
-        Some(ScramCredentialUpsertion {
-            name: self.user.as_str().into(),
-            mechanism: self.mechanism.wrapping_neg(),
+        Some(UpsertedKeys {
+            user: self.user.as_str().into(),
+            mechanism: self.mechanism,
             iterations,
-            salt: salt.into(),
-            salted_password: keys.into(),
+            salt: decode()?.into(),
+            stored_key: decode()?.into(),
+            server_key: decode()?.into(),
         })
     }
 }

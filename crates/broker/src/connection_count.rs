@@ -7,6 +7,8 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use tokio::sync::Notify;
 
+use crate::limits::{OWN_DESCRIPTORS_MAX, OWN_DESCRIPTORS_SHARE};
+
 /// Counts connections, and holds up or refuses those over the limits.
 #[derive(Default)]
 pub(crate) struct ConnectionCount {
@@ -25,6 +27,13 @@ pub(crate) struct ConnectionCount {
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("this address already has {0} connections (max.connections.per.ip)")]
 pub(crate) struct Refused(usize);
+
+/// Returns how many of a process's descriptors clients may take. The logs have one half, and the node needs some
+/// of the other for its threads and for other nodes.
+pub(crate) fn descriptors_of_clients(open_files_max: u64) -> usize {
+    let own = (open_files_max / OWN_DESCRIPTORS_SHARE).min(OWN_DESCRIPTORS_MAX);
+    usize::try_from(open_files_max / 2 - own).unwrap_or(usize::MAX).max(1)
+}
 
 impl ConnectionCount {
     /// How many connections are open.
@@ -67,7 +76,8 @@ impl ConnectionCount {
             let Err(open) = taken else { return };
             if !std::mem::replace(&mut is_told, true) {
                 tracing::warn!(
-                    "{open} connections are open (max.connections); the next one waits for a place"
+                    "{open} connections are open, and the next one waits for a place. The limit is \
+                     max.connections, or unless that is set, almost half of the limit of open files (ulimit -n)"
                 );
             }
             freed.await;
@@ -113,6 +123,11 @@ mod tests {
     use std::task::Poll;
 
     use super::*;
+
+    #[test]
+    fn clients_leave_descriptors_to_the_logs_and_to_the_node() {
+        assert_eq!([512, 1024, 1 << 20].map(descriptors_of_clients), [192, 384, (1 << 19) - 2048]);
+    }
 
     #[test]
     fn an_address_with_too_many_connections_is_refused() {

@@ -56,9 +56,17 @@ pub trait Executors: Send + Sync {
     fn busy_requests_per_second(&self) -> u64 {
         crate::limits::BUSY_REQUESTS_PER_SECOND
     }
+    /// Whether sockets count against the limit of open files. Those of a simulation do not.
+    fn sockets_take_descriptors(&self) -> bool {
+        true
+    }
     /// Runs work that waits on the disk, away from the threads that run tasks.
     fn run_blocking(&self, work: Box<dyn FnOnce() + Send>);
-    /// Runs such work of the watch, which must not wait behind any other.
+    /// Runs work that grows with the users' data, away from the threads that run tasks. It waits for no disk.
+    fn run_computing(&self, work: Box<dyn FnOnce() + Send>) {
+        self.run_blocking(work);
+    }
+    /// Runs the watch's work on the disk, which must not wait behind any other.
     fn run_watching(&self, work: Box<dyn FnOnce() + Send>) {
         self.run_blocking(work);
     }

@@ -109,6 +109,10 @@ pub(crate) const STOP_SNAPSHOT_MS_MAX: u64 = 10_000;
 /// recently is closed.
 pub(crate) const OPEN_FILES_MAX: u64 = 1 << 20;
 
+/// One descriptor in so many is kept from clients for the node's threads and for other nodes, up to this number.
+pub(crate) const OWN_DESCRIPTORS_SHARE: u64 = 8;
+pub(crate) const OWN_DESCRIPTORS_MAX: u64 = 2048;
+
 /// Threads that load partitions on start, and close them on stop, for all log directories together.
 pub(crate) const LOAD_THREADS_MAX: usize = 256;
 
@@ -307,9 +311,6 @@ pub(crate) const EVENT_SUM_MS: i64 = 1000;
 /// Users and client ids whose traffic a node tells, and the topics that it names for each.
 pub(crate) const BUSIEST_CLIENTS_MAX: usize = 500;
 pub(crate) const WRITTEN_TOPICS_MAX: usize = 8;
-
-/// Bytes of one piece of a node's facts. Strings of the older protocol versions end at 32 KiB.
-pub(crate) const FACT_PIECE_BYTES_MAX: usize = 30_000;
 
 /// How long a scrape waits for the leaders of the partitions that its groups read.
 pub(crate) const METRICS_LAG_MS_MAX: u64 = 2000;

@@ -82,6 +82,7 @@ mod erased;
 mod error;
 mod group;
 mod in_flight;
+mod metrics;
 mod partitions;
 mod producer;
 mod topic_partition;
@@ -113,6 +114,7 @@ pub use self::consumer::{
 };
 pub use self::error::{BrokerName, ConnectError, RequestError};
 pub use self::group::offsets::GroupMetadata;
+pub use self::metrics::{ConsumerMetrics, ProducerMetrics};
 pub use self::partitions::{Ack, PartitionOptions, PartitionStream, Partitions};
 pub use self::producer::{
     Delivered, Delivery, DeliveryError, OwnedRecord, ProduceError, Producer, ProducerRecord, ProducerSink,

@@ -216,3 +216,27 @@ async fn a_flush_reports_a_refused_record_whose_delivery_was_dropped() {
     drop(producer.send(ProducerRecord::new("t").value("small")).await.unwrap());
     assert_eq!(producer.try_flush().await, Ok(()));
 }
+
+#[tokio::test]
+async fn metrics_count_records_and_show_the_lag() {
+    let broker = Broker::start();
+    let producer = producer(&broker, &[("linger.ms", "60000")]);
+    for number in ["0", "1", "2"] {
+        drop(producer.send(ProducerRecord::new("t").value(number)).await.unwrap());
+    }
+    let waiting = producer.metrics();
+    assert_eq!(
+        (waiting.unacknowledged_records, waiting.delivered_records, waiting.buffered_bytes > 0),
+        (3, 0, true)
+    );
+    producer.try_flush().await.unwrap();
+    let sent = producer.metrics();
+    assert_eq!((sent.unacknowledged_records, sent.delivered_records, sent.delivered_batches), (0, 3, 1));
+    assert_eq!((sent.buffered_bytes, sent.failed_records), (0, 0));
+
+    let member = member(&broker);
+    assert_eq!(next_offset(&member).await, 0);
+    let read = member.metrics();
+    assert_eq!(read.lags, [(TopicPartition::new("t", 0), Some(2))].into());
+    assert_eq!(read.fetched_bytes, waiting.buffered_bytes as u64);
+}

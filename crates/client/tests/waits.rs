@@ -141,6 +141,7 @@ async fn clients_close_in_time_without_a_broker_and_say_what_is_left() {
         }
     })
     .await;
+    assert!(producer.metrics().connection_errors > 0);
     let error = soon(producer.close_within(Duration::from_millis(100))).await.unwrap_err();
     assert_eq!(error.unacknowledged_records(), 1);
     assert!(error.to_string().contains(&servers), "{error}");

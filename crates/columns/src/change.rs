@@ -3,10 +3,9 @@
 use klamm_connect_api::data::{Schema, SchemaAndValue, Value, json};
 use klamm_connect_api::{Error, Record};
 
+pub use crate::logical::UNAVAILABLE;
+pub use crate::types::Typed;
 use crate::{logical, types};
-
-/// Debezium's stand-in for a large value that an update did not change, and that is not in the log.
-pub const UNAVAILABLE: &str = "__debezium_unavailable_value";
 
 pub enum Change<'r> {
     Put(Typed<'r>),
@@ -31,13 +30,6 @@ impl<'r> Change<'r> {
             _ => Self::Put(whole),
         }
     }
-}
-
-/// A borrowed value with its schema.
-#[derive(Clone, Copy)]
-pub struct Typed<'r> {
-    pub schema: Option<&'r Schema>,
-    pub value: &'r Value,
 }
 
 impl<'r> From<&'r SchemaAndValue> for Typed<'r> {

@@ -1,4 +1,4 @@
-//! The types of columns, changes of rows and Parquet columns that Klamm's connectors share.
+//! The types of columns and changes of rows that Klamm's connectors share.
 //!
 //! These items serve `klamm-connectors` and `klamm-iceberg`. They may change in any release.
 
@@ -6,6 +6,4 @@
 
 pub mod change;
 pub mod logical;
-#[cfg(feature = "parquet")]
-pub mod parquet;
 pub mod types;

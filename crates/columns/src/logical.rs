@@ -3,8 +3,10 @@
 use klamm_connect_api::Error;
 use klamm_connect_api::data::{Decimal, Value};
 
-use crate::change::{Typed, UNAVAILABLE};
-use crate::types::{Kind, clock_text, moment_text, time_text};
+use crate::types::{Kind, Typed, clock_text, moment_text, time_text};
+
+/// Debezium's stand-in for a large value that an update did not change, and that is not in the log.
+pub const UNAVAILABLE: &str = "__debezium_unavailable_value";
 
 /// PostgreSQL's limit. A larger scale would be printed as that many zeros.
 const SCALE_MAX: i64 = 16_383;

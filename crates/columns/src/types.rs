@@ -241,3 +241,10 @@ pub fn to_hex(bytes: &[u8]) -> String {
         .filter_map(|digit| char::from_digit(digit.into(), 16))
         .collect()
 }
+
+/// A borrowed value with its schema.
+#[derive(Clone, Copy)]
+pub struct Typed<'r> {
+    pub schema: Option<&'r Schema>,
+    pub value: &'r Value,
+}

@@ -34,6 +34,8 @@ snapshot! {
         klamm_balance_throttle_bytes_per_second: i64 = "klamm.balance.throttle.bytes.per.second",
         klamm_cut_off_detection_enable: bool = "klamm.cut.off.detection.enable",
         klamm_cut_off_timeout_ms: i32 = "klamm.cut.off.timeout.ms",
+        klamm_dead_broker_detection_enable: bool = "klamm.dead.broker.detection.enable",
+        klamm_log_cleaner_wait_for_replicas: bool = "klamm.log.cleaner.wait.for.replicas",
         klamm_disk_free_bytes_min: i64 = "klamm.disk.free.bytes.min",
         klamm_disk_timeout_ms: i32 = "klamm.disk.timeout.ms",
         klamm_metadata_reserve_bytes: i64 = "klamm.metadata.reserve.bytes",

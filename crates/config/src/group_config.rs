@@ -1,10 +1,10 @@
 //! The stored settings of a group and of a client metrics subscription, as the code reads them.
 
 use crate::layers::Values;
+use crate::offset_reset::OffsetReset;
 use crate::setting::{Scope, Setting};
 use crate::snapshot::snapshot;
 use crate::table;
-use crate::validity::duration_ms;
 use crate::value::{FromValue, InvalidValue, Value, not_in_the_table};
 
 snapshot! {
@@ -77,34 +77,6 @@ fn each_value(scope: Scope, stored: &Values, mut take: impl FnMut(&str, Value)) 
         }
     }
     Ok(())
-}
-
-/// Where a share group begins with a partition that it has never consumed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum OffsetReset {
-    /// At the log start.
-    Earliest,
-    /// At the log end.
-    Latest,
-    /// At the first record that is no older than a duration.
-    ByDuration {
-        /// The duration.
-        ms: i64,
-    },
-}
-
-impl OffsetReset {
-    /// The duration is read as Java reads it: in any case, and with a comma or a point before a fraction.
-    pub(crate) fn parse(text: &str) -> Option<Self> {
-        match text {
-            "earliest" => Some(Self::Earliest),
-            "latest" => Some(Self::Latest),
-            _ => {
-                let duration = text.strip_prefix("by_duration:")?.to_ascii_uppercase().replace(',', ".");
-                Some(Self::ByDuration { ms: duration_ms(&duration)? })
-            }
-        }
-    }
 }
 
 impl FromValue for OffsetReset {

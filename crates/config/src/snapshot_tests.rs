@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 
 use crate::broker_config::BrokerConfig;
-use crate::group_config::{ClientMetricsConfig, GroupConfig, IsolationLevel, OffsetReset};
+use crate::group_config::{ClientMetricsConfig, GroupConfig, IsolationLevel};
 use crate::layers::{Layers, Values};
 use crate::node_config;
+use crate::offset_reset::OffsetReset;
 use crate::security_config::SecurityConfig;
 use crate::setting::{Kind, Scope, Setting, Status};
 use crate::table;
@@ -22,8 +23,8 @@ const READ_BY_THE_START: &[&str] = &[
     "klamm.rest.config.file",
     "klamm.rest.listener",
 ];
-/// Topic settings that have a type of their own in the metadata.
-const READ_FROM_METADATA: &[&str] = &["klamm.mirror.state"];
+/// Settings that store the state of an operation, and are read from the metadata.
+const READ_FROM_METADATA: &[&str] = &["klamm.balance.replication.throttled.rates", "klamm.mirror.state"];
 
 /// Settings that the binary passes on to the web console.
 const READ_FOR_THE_CONSOLE: &[&str] = &[

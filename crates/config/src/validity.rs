@@ -3,8 +3,8 @@
 use std::fmt;
 
 use crate::endpoint::{HostCounts, HostPort, Voter};
-use crate::group_config::OffsetReset;
-use crate::value::Value;
+use crate::offset_reset::OffsetReset;
+pub use crate::offset_reset::duration_ms;
 
 /// What is asked of a value beyond its type. Null is never checked: only a default can be null.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -54,19 +54,7 @@ const CLIENT_SELECTORS: &[&str] = &[
 ];
 
 impl Validity {
-    /// What is wrong with a value, if anything is.
-    pub(crate) fn check(&self, value: &Value) -> Result<(), String> {
-        let allowed = match value {
-            Value::Null | Value::Boolean(_) => true,
-            Value::Integer(number) => self.allows_integer(*number),
-            Value::Double(number) => self.allows_double(*number),
-            Value::Text(text) => self.allows_text(text),
-            Value::List(list) => self.allows_list(list),
-        };
-        if allowed { Ok(()) } else { Err(format!("must be {self}")) }
-    }
-
-    fn allows_integer(&self, number: i64) -> bool {
+    pub(crate) fn allows_integer(&self, number: i64) -> bool {
         match self {
             Validity::AtLeast(min) => number >= *min,
             Validity::Between(min, max) => (*min..=*max).contains(&number),
@@ -75,14 +63,14 @@ impl Validity {
         }
     }
 
-    fn allows_double(&self, number: f64) -> bool {
+    pub(crate) fn allows_double(&self, number: f64) -> bool {
         match self {
             Validity::Fraction(min, max) => (*min..=*max).contains(&number),
             _ => true,
         }
     }
 
-    fn allows_text(&self, text: &str) -> bool {
+    pub(crate) fn allows_text(&self, text: &str) -> bool {
         match self {
             Validity::OneOf(words) => words.contains(&text),
             Validity::OneOfAnyCase(words) => words.iter().any(|word| word.eq_ignore_ascii_case(text)),
@@ -93,7 +81,7 @@ impl Validity {
         }
     }
 
-    fn allows_list(&self, list: &[String]) -> bool {
+    pub(crate) fn allows_list(&self, list: &[String]) -> bool {
         match self {
             Validity::ListOf(words) => list.iter().all(|entry| words.contains(&entry.as_str())),
             Validity::SomeOf(words) => {
@@ -122,42 +110,6 @@ fn is_client_match(entry: &str) -> bool {
 
 fn is_offset_reset(text: &str) -> bool {
     OffsetReset::parse(text).is_some()
-}
-
-/// The milliseconds of an ISO 8601 duration of days, hours, minutes and seconds, such as `P1DT2H30M0.5S`;
-/// `None` if it is none.
-pub fn duration_ms(text: &str) -> Option<i64> {
-    let rest = text.strip_prefix('P')?;
-    let (days, time) = match rest.split_once('T') {
-        Some((days, time)) => (days, Some(time)),
-        None => (rest, None),
-    };
-    let days_ms = if days.is_empty() { 0 } else { units_ms(days, &[('D', 86_400_000)])? };
-    match time {
-        Some(time) => {
-            Some(days_ms.saturating_add(units_ms(time, &[('H', 3_600_000), ('M', 60_000), ('S', 1_000)])?))
-        }
-        None => (!days.is_empty()).then_some(days_ms),
-    }
-}
-
-/// At least one number with a unit, the units in this order, only seconds with a fraction.
-fn units_ms(text: &str, units: &[(char, i64)]) -> Option<i64> {
-    let (mut units, mut rest, mut total_ms) = (units.iter(), text, 0_i64);
-    while let Some(end) = rest.find(|c: char| c.is_ascii_alphabetic()) {
-        let (number, unit) = (&rest[..end], rest.as_bytes()[end] as char);
-        let (_, unit_ms) = units.find(|(known, _)| *known == unit)?;
-        let is_whole = !number.is_empty() && number.bytes().all(|b| b.is_ascii_digit());
-        let has_fraction = unit == 'S' && number.starts_with(|c: char| c.is_ascii_digit());
-        let ms = match number.parse::<f64>() {
-            // Too large a number saturates.
-            Ok(count) if is_whole || has_fraction => (count * *unit_ms as f64) as i64,
-            _ => return None,
-        };
-        total_ms = total_ms.saturating_add(ms);
-        rest = &rest[end + 1..];
-    }
-    (rest.is_empty() && !text.is_empty()).then_some(total_ms)
 }
 
 impl fmt::Display for Validity {

@@ -4,6 +4,7 @@ use std::fmt;
 
 use crate::endpoint::HostCounts;
 use crate::setting::{Kind, Setting};
+use crate::validity::Validity;
 
 /// A value that is refused, and why.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -38,6 +39,20 @@ pub enum Value {
     Text(String),
     /// Of a list: no text is empty, none is there twice.
     List(Vec<String>),
+}
+
+impl Validity {
+    /// What is wrong with a value, if anything is.
+    pub(crate) fn check(&self, value: &Value) -> Result<(), String> {
+        let allowed = match value {
+            Value::Null | Value::Boolean(_) => true,
+            Value::Integer(number) => self.allows_integer(*number),
+            Value::Double(number) => self.allows_double(*number),
+            Value::Text(text) => self.allows_text(text),
+            Value::List(list) => self.allows_list(list),
+        };
+        if allowed { Ok(()) } else { Err(format!("must be {self}")) }
+    }
 }
 
 impl Setting {

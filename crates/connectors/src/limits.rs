@@ -49,8 +49,6 @@ pub(crate) const SEEN_ITEMS_MAX: usize = 10_000;
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time for one query or upload. After it the connection counts as dead.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
-/// The longest wait that an object store can ask for.
-pub(crate) const STORE_WAIT_MAX: Duration = Duration::from_secs(3600);
 /// Fields of one struct in an Avro or Parquet file, beyond which records with other fields go into another
 /// file.
 pub(crate) const MERGED_FIELDS_MAX: usize = 1000;

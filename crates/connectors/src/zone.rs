@@ -29,6 +29,10 @@ impl Zone {
         zone.map(|zone| Self(Some(zone))).ok_or_else(unknown)
     }
 
+    pub(crate) fn into_time_zone(self) -> TimeZone {
+        self.0.unwrap_or(TimeZone::UTC)
+    }
+
     pub(crate) fn is_utc(&self) -> bool {
         self.0.is_none()
     }

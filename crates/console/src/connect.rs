@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use crate::limits::{CALL_TIMEOUT, CONNECT_ANSWER_BYTES_MAX, CONNECT_CHANGE_TIMEOUT};
 use crate::problem::{Problem, Result};
-use crate::view::text::hex;
+use crate::text::hex;
 
 pub(crate) const DEAD_LETTERS: &str = "errors.deadletterqueue.topic.name";
 

@@ -3,8 +3,8 @@
 //! [`Server`] renders pages from the answers of `klamm-client`. Links and forms do everything; one small
 //! script swaps in the parts of a page that server-sent events have rendered anew.
 //!
-//! A request passes `http` (connection, guards, session) and reaches a function in `pages`. That function
-//! asks `cluster` or `records`, and builds its markup from the parts in `view`.
+//! A request passes `http` (connection, guards, login) and reaches a function in `pages` as a `visit`. That
+//! function asks `cluster` or `records`, and builds its markup from the parts in `view`.
 //!
 //! Invariants:
 //! - A page shows only what its user's own connections have fetched. Users share no cache and no history.
@@ -12,9 +12,12 @@
 //! - Names and records stay text: `maud` escapes markup, and control characters are shown as escapes.
 //! - The console has no connection to the cluster before its first visit, and none an hour after its last.
 
+mod address;
 mod cluster;
 mod config;
 mod connect;
+mod dead_letter;
+mod error;
 mod http;
 mod limits;
 mod masks;
@@ -22,9 +25,12 @@ mod openid;
 mod pages;
 mod problem;
 mod records;
+mod text;
 mod view;
+mod visit;
 
 pub use self::config::{Access, Cluster, Config, OpenId, PASSWORD_MECHANISMS};
-pub use self::http::{Server, ServerError};
+pub use self::error::ServerError;
+pub use self::http::Server;
 pub use self::masks::{Masks, MasksError};
 pub use self::pages::{RouteKind, routes};

@@ -167,3 +167,7 @@ impl From<klamm_registry::Error> for Problem {
         }
     }
 }
+
+pub(crate) fn no_such_page() -> Problem {
+    Problem::missing("The console has no page at this address.")
+}

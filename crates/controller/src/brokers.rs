@@ -369,14 +369,26 @@ impl Controller {
         }
     }
 
-    /// Fences a broker whose process is known to be gone, whatever is left of its session. A later
-    /// incarnation is not concerned.
+    /// Fences a broker whose process seems to be gone, whatever is left of its session. While it has the last
+    /// in-sync replica of a partition it only leaves the others: fencing would gain that partition nothing, and
+    /// would take it offline if the broker lives after all. A later incarnation is not concerned.
     pub fn fence_gone(&self, broker_id: i32, broker_epoch: i64) -> Decision<()> {
-        let registered = self.image.cluster.broker(broker_id);
-        match registered.filter(|broker| broker.epoch == broker_epoch) {
-            Some(_) => self.fence_overdue(broker_id),
-            None => Decision::nothing(()),
+        if self.broker_of_epoch(broker_id, broker_epoch).is_err() {
+            return Decision::nothing(());
         }
+        let has_successor = |id: &TopicIdPartition| {
+            self.image
+                .topics
+                .partition(*id)
+                .is_some_and(|partition| self.successors(partition, broker_id) > 0)
+        };
+        let (spared, last): (Vec<_>, Vec<_>) = self.index.in_sync(broker_id).partition(has_successor);
+        if last.is_empty() {
+            return self.fence_overdue(broker_id);
+        }
+        let mut records = Vec::new();
+        self.change_partitions(BrokerEvent::Leaves(broker_id), spared, &mut records);
+        Decision::new(records, ())
     }
 
     /// Removes a broker's registration.

@@ -93,7 +93,7 @@ impl Controller {
     }
 
     /// Counts the other in-sync replicas that could lead.
-    fn successors(&self, partition: &Partition, broker_id: i32) -> usize {
+    pub(crate) fn successors(&self, partition: &Partition, broker_id: i32) -> usize {
         let others = partition.isr.iter().filter(|id| **id != broker_id);
         others.filter(|id| self.may_lead(partition, **id, self.is_active(**id))).count()
     }

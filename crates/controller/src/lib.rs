@@ -21,6 +21,7 @@ mod activation;
 mod alter_partition;
 mod brokers;
 mod client_quotas;
+mod config_rules;
 mod configs;
 mod controllers;
 mod create_partitions;
@@ -46,7 +47,7 @@ mod scram_credentials;
 mod state;
 
 pub use activation::bootstrap_records;
-pub use configs::{ConfigChanges, ConfigRules, EffectiveConfig};
+pub use config_rules::{ConfigChanges, ConfigRules, EffectiveConfig};
 pub use delegation_tokens::TokenRequest;
 pub use features::{FeatureUpdate, KRaftVersion};
 pub use giving_way::{LEAVING_EPOCH, is_leaving};

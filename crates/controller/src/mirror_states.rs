@@ -6,7 +6,7 @@ use klamm_metadata::{MetadataRecord, TopicIdPartition};
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::PartitionChangeRecord;
 
-use crate::configs::ConfigChanges;
+use crate::config_rules::ConfigChanges;
 use crate::partition_change::unchanged;
 use crate::refusal::Refusal;
 use crate::state::Controller;

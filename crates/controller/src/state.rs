@@ -11,7 +11,7 @@ use klamm_metadata::{
 };
 use klamm_protocol::{ErrorCode, Uuid};
 
-use crate::configs::ConfigRules;
+use crate::config_rules::ConfigRules;
 use crate::heartbeats::Heartbeats;
 use crate::index::PartitionIndex;
 use crate::partition_change::ChangeRules;

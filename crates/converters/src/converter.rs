@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use klamm_connect_api::config::{Config, ConfigDef};
 use klamm_connect_api::data::{Schema, SchemaAndValue};
 use klamm_connect_api::{Converter, ConverterPlugin, Error};
-use klamm_registry::{KEY_HEADER, SchemaId, VALUE_HEADER};
+use klamm_serdes::{KEY_HEADER, SchemaId, VALUE_HEADER};
 
 use crate::cache::Cache;
 use crate::format::{Format, Source};

@@ -4,8 +4,8 @@
 use klamm_connect_api::Error;
 use klamm_connect_api::config::{Config, ConfigDef};
 use klamm_connect_api::data::{Schema, SchemaAndValue};
-use klamm_registry::SchemaType;
-use klamm_registry::unstable::{Import, Parsed};
+use klamm_serdes::SchemaType;
+use klamm_serdes::unstable::{Import, Parsed};
 
 pub(crate) trait Format: Sized + Send + Sync + 'static {
     const TYPE: SchemaType;

@@ -1,7 +1,7 @@
 //! Bounds on what a schema or a record may cost.
 
 use klamm_connect_api::data::Value;
-use klamm_registry::unstable::decoded_bytes_max;
+use klamm_serdes::unstable::decoded_bytes_max;
 
 /// Levels of a schema or a value. The walks over them are recursive.
 const DEPTH_MAX: usize = 100;

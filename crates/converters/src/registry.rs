@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use klamm_connect_api::Error;
 use klamm_connect_api::config::Config;
-use klamm_registry::unstable::Parsed;
-use klamm_registry::{Client, Error as Failure, Schema, SchemaId, SchemaType};
+use klamm_serdes::unstable::Parsed;
+use klamm_serdes::{Client, Error as Failure, Schema, SchemaId, SchemaType};
 
 use crate::format::{Described, Source};
 use crate::settings::chosen;

@@ -17,12 +17,16 @@
 //!   did with records.
 //! - `transactions`: the machine of one partition of `__transaction_state`, where transactional ids live.
 
+mod answer;
 pub mod assignor;
 mod bounds;
 mod classic;
+mod classic_subscription;
 mod cluster;
+mod completion;
 mod consumer;
 mod consumer_protocol;
+mod expiry;
 mod moment;
 mod offsets;
 mod partition;
@@ -38,6 +42,10 @@ mod timer;
 mod transactions;
 mod turn;
 
+pub use answer::{
+    Answer, RequestContext, RequestId, Response, ShareStateEnd, ShareStateStart, StartingPartition,
+};
+pub use completion::{EndMarker, OffsetsProducer, TransactionalBatch};
 pub use moment::Moment;
 pub use partition::partition_for;
 pub use record::CoordinatorRecord;
@@ -45,13 +53,12 @@ pub use settings::{
     ConsumerGroupSettings, GroupOverrides, GroupSettings, MigrationPolicy, Ranged, ReadOverrides,
     ShareGroupSettings, StreamsGroupSettings,
 };
-pub use shard::{EndMarker, OffsetsProducer, Rebalance, Shard};
-pub use share::{ShareStateEnd, ShareStateStart, StartingPartition};
+pub use shard::{Rebalance, Shard};
 pub use share_state::{
     ShareStateAnswer, ShareStateBatch, ShareStateChange, ShareStateKey, ShareStateRecord, ShareStateReply,
     ShareStateResult, ShareStateSettings, ShareStateShard, ShareStateStep, ShareStateWrite,
 };
-pub use step::{Answer, RequestContext, RequestId, Response, Step, TransactionalBatch, Write};
+pub use step::{Step, Write};
 pub use transactions::{
     InitTransactionalProducer, ListedTransaction, TransactionAnswer, TransactionDescription,
     TransactionMarkers, TransactionRecord, TransactionResponse, TransactionSettings, TransactionShard,

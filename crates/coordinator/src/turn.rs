@@ -5,38 +5,45 @@ use std::sync::Arc;
 
 use klamm_protocol::messages::{JoinGroupResponse, SyncGroupResponse};
 
-use crate::classic::Parked;
+use crate::answer::{Answer, Parked, RequestId, Response};
+use crate::completion::Completion;
 use crate::moment::Moment;
 use crate::record::CoordinatorRecord;
 use crate::settings::GroupSettings;
-use crate::step::{Answer, Completion, RequestId, Response, Step, Write};
 use crate::timer::{Guards, Timer, TimerKey, TimerQueue};
 
-/// One input's time, settings and timers, and the step it builds.
+/// One input's time, settings and timers, and the outputs that become its step.
 pub(crate) struct Turn<'t> {
     pub(crate) now: Moment,
     pub(crate) settings: &'t GroupSettings,
     pub(crate) timers: &'t mut TimerQueue,
-    step: Step<'static>,
+    answers: Vec<Answer>,
+    written: Option<Written>,
+}
+
+/// The records of one input, and what waits for them.
+pub(crate) struct Written {
+    pub(crate) records: Vec<CoordinatorRecord<'static>>,
+    pub(crate) completion: Completion,
 }
 
 impl<'t> Turn<'t> {
     pub(crate) fn new(now: Moment, settings: &'t GroupSettings, timers: &'t mut TimerQueue) -> Self {
-        Self { now, settings, timers, step: Step::default() }
+        Self { now, settings, timers, answers: Vec::new(), written: None }
     }
 
-    pub(crate) fn into_step(self) -> Step<'static> {
-        self.step
+    pub(crate) fn into_outputs(self) -> (Vec<Answer>, Option<Written>) {
+        (self.answers, self.written)
     }
 
     /// The answers of an input that writes nothing.
     pub(crate) fn into_answers(self) -> Vec<Answer> {
-        debug_assert!(self.step.write.is_none(), "the outcome of a write is no reason to write");
-        self.step.answers
+        debug_assert!(self.written.is_none(), "the outcome of a write is no reason to write");
+        self.answers
     }
 
     pub(crate) fn answer(&mut self, request: RequestId, response: Response) {
-        self.step.answers.push(Answer { request, response });
+        self.answers.push(Answer { request, response });
     }
 
     pub(crate) fn answer_join(&mut self, parked: Parked, mut response: JoinGroupResponse<'static>) {
@@ -52,7 +59,7 @@ impl<'t> Turn<'t> {
 
     /// Answers once the input's write is committed; now, if it has none.
     pub(crate) fn answer_when_committed(&mut self, request: RequestId, response: Response) {
-        match &mut self.step.write {
+        match &mut self.written {
             Some(write) => {
                 debug_assert_eq!(write.completion, Completion::Nothing, "the write already has a purpose");
                 write.completion = Completion::Answer(Answer { request, response });
@@ -63,9 +70,9 @@ impl<'t> Turn<'t> {
 
     /// Records one input's write. An input writes at most once, so that its records share one batch.
     pub(crate) fn write(&mut self, records: Vec<CoordinatorRecord<'static>>, completion: Completion) {
-        debug_assert!(self.step.write.is_none(), "an input writes at most once");
+        debug_assert!(self.written.is_none(), "an input writes at most once");
         debug_assert!(!records.is_empty(), "a write has records");
-        self.step.write = Some(Write { records, completion });
+        self.written = Some(Written { records, completion });
     }
 
     /// Arms or moves `timer` to `delay_ms` from now.

@@ -11,8 +11,6 @@
 mod disk;
 mod node;
 
-use klamm_broker::environment::{Random, SystemRandom};
-use klamm_protocol::Uuid;
 use tempfile::TempDir;
 
 use self::node::{Node, Port};
@@ -110,7 +108,7 @@ impl Cluster {
         let mut all = defaults(count);
         all.push(format!("controller.quorum.voters={}", voters.join(",")));
         all.extend(settings.iter().map(|(name, value)| format!("{name}={value}")));
-        let cluster_id = Uuid::from_u128(SystemRandom.next_u128()).to_string();
+        let cluster_id = klamm_node::random_uuid().to_string();
         let nodes = (1..).zip(ports).map(|(id, port)| Node::new(id, &cluster_id, port, folder.path(), &all));
         let nodes = nodes.collect::<Result<Vec<_>, _>>()?;
         let servers: Vec<_> = nodes.iter().map(|node| node.client_port.to_string()).collect();

@@ -9,6 +9,7 @@ use std::{fmt, io};
 use klamm_broker::environment::{Environment, Place, SystemClock, SystemRandom};
 use klamm_broker::{FormatOptions, InitialControllers, LogLevel, Observer, WorkerThreads};
 use klamm_config::load::{Loaded, Options, load};
+use klamm_node::Launch;
 use tokio::net::TcpSocket;
 use tokio::sync::oneshot;
 use tracing::level_filters::LevelFilter;
@@ -116,8 +117,9 @@ impl Node {
         };
         klamm_broker::format(&environment, &loaded.node, &format).map_err(|error| failure(self.id, error))?;
         let ((stop, stopped), (report, reports)) = (oneshot::channel(), mpsc::channel());
-        environment.clone().spawn(Place::Control, move || async move {
-            let _ = report.send(serve(loaded, environment, &report, stopped).await);
+        let launch = with_services(loaded, environment.clone())?;
+        environment.spawn(Place::Control, move || async move {
+            let _ = report.send(serve(launch, &report, stopped).await);
         });
         self.running = Some(Running { _threads: threads, stop, reports, observer: None });
         Ok(())
@@ -147,16 +149,33 @@ impl Node {
     }
 }
 
-async fn serve(
-    loaded: Loaded,
-    environment: Environment,
-    report: &mpsc::Sender<Report>,
-    stop: oneshot::Receiver<()>,
-) -> Report {
-    let server = klamm_broker::start(loaded, environment).await.map_err(|error| error.to_string())?;
-    let _ = report.send(Ok(Some(server.observer())));
+#[cfg(feature = "services")]
+fn with_services(loaded: Loaded, environment: Environment) -> Result<Launch, Error> {
+    Launch::new(loaded, environment).with_services().map_err(|error| Error::Settings(error.to_string()))
+}
+
+/// Names the settings that have no effect in this build. They were never refused, so they stop no start.
+#[cfg(not(feature = "services"))]
+fn with_services(loaded: Loaded, environment: Environment) -> Result<Launch, Error> {
+    const OF_SERVICES: [&str; 6] = [
+        "confluent.schema.registry.url",
+        "klamm.balance.enable",
+        "klamm.console.listener",
+        "klamm.registry.listener",
+        "klamm.rest.listener",
+        "remote.log.storage.system.enable",
+    ];
+    for name in OF_SERVICES.into_iter().filter(|name| loaded.layers.file().contains_key(*name)) {
+        tracing::warn!("{name} has no effect without the feature `services` of klamm-embedded");
+    }
+    Ok(Launch::new(loaded, environment))
+}
+
+async fn serve(launch: Launch, report: &mpsc::Sender<Report>, stop: oneshot::Receiver<()>) -> Report {
+    let node = launch.start().await.map_err(|error| error.to_string())?;
+    let _ = report.send(Ok(Some(node.server().observer())));
     let _ = stop.await;
-    server.stop().await.map(|()| None).map_err(|error| error.to_string())
+    node.stop().await.map(|()| None).map_err(|error| error.to_string())
 }
 
 fn environment(threads: &Threads) -> Environment {

@@ -5,15 +5,15 @@ use std::cmp::Ordering;
 use klamm_config::pattern::{MatchError, Pattern};
 
 use crate::number::Number;
-use crate::{Error, Json, Path, Record, moment, parse};
+use crate::{Json, Path, Record, moment};
 
 type Verdict = Result<bool, MatchError>;
 
 /// A condition on the fields of a record, such as `amount > 100 and country = "DE"`.
 #[derive(Debug, Clone)]
 pub struct Filter {
-    condition: Condition,
-    paths: Vec<Path>,
+    pub(crate) condition: Condition,
+    pub(crate) paths: Vec<Path>,
 }
 
 #[derive(Debug, Clone)]
@@ -43,11 +43,6 @@ pub(crate) enum Literal {
 }
 
 impl Filter {
-    /// Reads a filter. `read_time` turns a text that is compared with `@timestamp` into milliseconds.
-    pub fn parse(text: &str, read_time: &dyn Fn(&str) -> Option<i64>) -> Result<Self, Error> {
-        parse::filter(text, read_time).map(|(condition, paths)| Self { condition, paths })
-    }
-
     /// Returns whether the record passes. It fails if a regular expression is given up, which is no "no".
     pub fn matches(&self, record: &Record<'_>) -> Result<bool, MatchError> {
         self.condition.holds(record)

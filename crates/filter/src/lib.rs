@@ -13,7 +13,6 @@
 //! - Regular expressions are Java's, without those that need backtracking for every text.
 
 mod condition;
-mod json;
 mod limits;
 mod moment;
 mod number;
@@ -22,8 +21,9 @@ mod path;
 mod record;
 mod token;
 
+pub use klamm_formats::json::Json;
+
 pub use self::condition::Filter;
-pub use self::json::Json;
 pub use self::number::significant_digits;
 pub use self::path::{Part, Path};
 pub use self::record::Record;

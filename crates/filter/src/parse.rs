@@ -14,7 +14,7 @@ use std::fmt::Display;
 
 use klamm_config::pattern::Pattern;
 
-use crate::condition::{Condition, Literal, Test};
+use crate::condition::{Condition, Filter, Literal, Test};
 use crate::limits::{FILTER_DEPTH_MAX, PATTERNS_MAX};
 use crate::number::Number;
 use crate::path::Step;
@@ -32,22 +32,28 @@ struct Parser<'t> {
     patterns: usize,
 }
 
-pub(crate) fn filter(text: &str, read_time: &dyn Fn(&str) -> Option<i64>) -> Result<(Condition, Vec<Path>)> {
-    let mut parser = Parser::new(text, read_time)?;
-    let condition = parser.any(0)?;
-    parser.end("“and”, “or” or the end")?;
-    Ok((condition, parser.paths))
+impl Filter {
+    /// Reads a filter. `read_time` turns a text that is compared with `@timestamp` into milliseconds.
+    pub fn parse(text: &str, read_time: &dyn Fn(&str) -> Option<i64>) -> Result<Self> {
+        let mut parser = Parser::new(text, read_time)?;
+        let condition = parser.any(0)?;
+        parser.end("“and”, “or” or the end")?;
+        Ok(Self { condition, paths: parser.paths })
+    }
 }
 
-pub(crate) fn paths(text: &str) -> Result<Vec<Path>> {
-    let (mut parser, mut paths) = (Parser::new(text, &|_| None)?, Vec::new());
-    while *parser.peek() != Token::End {
-        paths.push(parser.path()?);
-        if !parser.takes(",") {
-            parser.end("a comma")?;
+impl Path {
+    /// Reads fields with commas between them; none from a blank text.
+    pub fn parse_list(text: &str) -> Result<Vec<Self>> {
+        let (mut parser, mut paths) = (Parser::new(text, &|_| None)?, Vec::new());
+        while *parser.peek() != Token::End {
+            paths.push(parser.path()?);
+            if !parser.takes(",") {
+                parser.end("a comma")?;
+            }
         }
+        Ok(paths)
     }
-    Ok(paths)
 }
 
 impl<'t> Parser<'t> {

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
+use crate::Json;
 use crate::token::is_plain_name;
-use crate::{Error, Json, parse};
 
 /// A field such as `customer.country`, `items[0]`, `@key.id` or `@header.trace-id`. It is displayed in a form
 /// that can be parsed again.
@@ -37,11 +37,6 @@ pub(crate) enum Step {
 }
 
 impl Path {
-    /// Reads fields with commas between them; none from a blank text.
-    pub fn parse_list(text: &str) -> Result<Vec<Self>, Error> {
-        parse::paths(text)
-    }
-
     /// Returns the path of a member of the value.
     pub fn of_member(name: &str) -> Self {
         Self { part: Part::Value, steps: vec![Step::Member(name.to_owned())] }

@@ -1,7 +1,8 @@
 //! The words and signs of a filter.
 
+use klamm_formats::json::string_length;
+
 use crate::Error;
-use crate::json::quoted_length;
 use crate::limits::FILTER_BYTES_MAX;
 use crate::number::Number;
 
@@ -48,7 +49,7 @@ fn first(text: &str) -> Result<(Token<'_>, usize), String> {
     }
     match text.chars().next().unwrap_or_default() {
         '"' => {
-            let length = quoted_length(text).ok_or_else(open)?;
+            let length = string_length(text).ok_or_else(open)?;
             let escapes = |_| "double quotes take JSON's escapes; in single quotes a backslash is itself";
             Ok((Token::Text(serde_json::from_str(&text[..length]).map_err(escapes)?), length))
         }

@@ -1,7 +1,10 @@
 //! HTTP clients that use the same cryptography, root certificates and resolver as the rest of Klamm.
 
+use std::time::Duration;
+
 use klamm_net::tls::{self, TlsConnector};
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
+use reqwest::header::{HeaderMap, RETRY_AFTER};
 
 /// Returns a builder for a client that trusts the machine's root certificates.
 ///
@@ -36,5 +39,27 @@ impl Resolve for SharedResolver {
         Box::pin(
             async move { Ok(Box::new(klamm_net::resolve(name.as_str(), 0).await?.into_iter()) as Addrs) },
         )
+    }
+}
+
+/// Reads `Retry-After`, which has seconds or a date.
+pub fn retry_after(headers: &HeaderMap) -> Option<Duration> {
+    let text = headers.get(RETRY_AFTER)?.to_str().ok()?.trim();
+    text.parse().ok().map(Duration::from_secs).or_else(|| {
+        let date = jiff::fmt::rfc2822::DateTimeParser::new().parse_timestamp(text).ok()?;
+        date.duration_since(jiff::Timestamp::now()).try_into().ok()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn retry_after_has_seconds_or_a_date() {
+        let wait = |text: &str| retry_after(&HeaderMap::from_iter([(RETRY_AFTER, text.parse().unwrap())]));
+        assert_eq!(wait("30"), Some(Duration::from_secs(30)));
+        assert!(wait("Tue, 31 Dec 2999 23:59:59 GMT").is_some());
+        assert_eq!(["Fri, 31 Dec 1999 23:59:59 GMT", "-1", "soon"].map(wait), [None; 3]);
     }
 }

@@ -15,8 +15,10 @@ pub mod exposition;
 pub mod guard;
 pub mod limits;
 pub mod places;
+#[cfg(feature = "requester")]
+pub mod requester;
 #[cfg(feature = "server")]
 pub mod server;
 
 #[cfg(feature = "client")]
-pub use self::client::{client_builder, client_builder_for_own_trust, client_builder_with};
+pub use self::client::{client_builder, client_builder_for_own_trust, client_builder_with, retry_after};

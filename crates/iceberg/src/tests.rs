@@ -12,7 +12,7 @@ use crate::format::metadata::{NewTable, Properties, Reference, Update};
 use crate::format::row::{Cell, Fields};
 use crate::format::schema::{Field, Primitive, Schema};
 use crate::format::{manifest, manifest_list};
-use crate::records::{declared, json};
+use crate::records::declared;
 use crate::table::Target;
 use crate::table::view::View;
 use crate::table::writer::{Batch, Columns, Progress, Row, Span, Writer};
@@ -206,7 +206,7 @@ fn the_parsers_bear_any_text_and_json_agrees_with_serde() {
         ")",
         "`",
     ];
-    let (mut random, mut tape, mut valid) = (Random::new(1), json::Tape::default(), 0);
+    let (mut random, mut tape, mut valid) = (Random::new(1), klamm_formats::json::Tape::default(), 0);
     for _ in 0..20_000 {
         let count = random.next_u64() % 7;
         let text: String = (0..count).map(|_| pieces[random.next_u64() as usize % pieces.len()]).collect();
@@ -215,10 +215,10 @@ fn the_parsers_bear_any_text_and_json_agrees_with_serde() {
         let is_json =
             serde_json::from_str::<serde_json::Value>(&text).map_err(|it| it.to_string().contains("range"));
         if !matches!(is_json, Err(true)) {
-            assert_eq!(tape.parse(text.as_bytes()).is_ok(), is_json.is_ok(), "{text}");
+            assert_eq!(tape.parse(text.as_bytes(), 64).is_ok(), is_json.is_ok(), "{text}");
             valid += usize::from(is_json.is_ok());
         }
     }
     assert!(valid > 100);
-    assert!(tape.parse("[".repeat(100_000).as_bytes()).is_err());
+    assert!(tape.parse("[".repeat(100_000).as_bytes(), 64).is_err());
 }

@@ -43,6 +43,12 @@ impl Failure {
     }
 }
 
+impl From<klamm_node::Error> for Failure {
+    fn from(error: klamm_node::Error) -> Self {
+        Self::Failed(error.to_string())
+    }
+}
+
 impl Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -4,18 +4,15 @@ use std::path::PathBuf;
 
 use clap::Args;
 use klamm_broker::environment::{Random, SystemRandom};
-use klamm_broker::{
-    FormatOptions, FormattedDirectory, InitialController, InitialControllers, format_with_users,
-};
+use klamm_broker::{FormatOptions, FormattedDirectory, InitialController, InitialControllers};
 use klamm_config::load::{Options, load};
+use klamm_node::{process, random_uuid};
 use klamm_security::InitialUser;
 use serde_json::{Value, json};
 
 use crate::arguments::key_value;
-use crate::environment;
 use crate::failure::{Context, Failure};
 use crate::output::Output;
-use crate::random_uuid::random_uuid;
 use crate::start::all_problems;
 
 const EXAMPLES: &str = "\
@@ -95,10 +92,7 @@ impl Format {
             Options { file: Some(self.config.clone()), set: self.set.clone(), ..Options::default() };
         let loaded = load(&options).map_err(all_problems)?;
         let (options, users) = (self.options(), initial_users(&self.add_scram)?);
-        let (environment, threads) = environment::start(1)?;
-        let formatted = format_with_users(&environment, &loaded.node, &options, &users);
-        threads.stop();
-        let formatted = formatted.map_err(|error| Failure::new(error.to_string()))?;
+        let formatted = process::format(&loaded.node, &options, &users)?;
         self.print(&options.cluster_id, &formatted)
     }
 

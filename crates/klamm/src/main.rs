@@ -2,14 +2,14 @@
 //!
 //! This file only wires. A subcommand is the file or folder of its name. It reaches clusters through
 //! `klamm-client`, files through `klamm-log`, and settings through `klamm-config`. Plans and the work on a cluster
-//! are in `klamm-operations`. Parsing and formatting are pure functions, each with a table of cases beside it.
+//! are in `klamm-operations`, and running a node in `klamm-node`.
+//!
+//! Parsing and formatting are pure functions, each with a table of cases beside it.
 
 mod acl;
 mod advice;
 mod arguments;
 mod backup;
-mod balancer;
-mod beside;
 mod broker;
 mod cert;
 mod cli;
@@ -25,7 +25,6 @@ mod count;
 mod definitions;
 mod dev;
 mod doctor;
-mod environment;
 mod escapes;
 mod failure;
 mod features;
@@ -33,12 +32,10 @@ mod format;
 mod group;
 mod kafka_flags;
 mod kafka_tools;
-mod keytab;
 mod log;
 mod logging;
 mod migrate;
 mod mirror;
-mod opentelemetry;
 mod output;
 mod partition;
 mod printable;
@@ -49,12 +46,12 @@ mod quorum;
 mod quota;
 mod random_uuid;
 mod registry;
+mod remote_catalog;
 mod rest;
 mod settings;
 mod signals;
 mod start;
 mod streams;
-mod supervisor;
 mod table;
 #[cfg(feature = "iceberg")]
 mod tables;
@@ -63,14 +60,14 @@ mod top;
 mod topic;
 mod transaction;
 mod user;
-mod validation;
 
 use std::future::Future;
+use std::io::IsTerminal;
 use std::pin::{Pin, pin};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use clap::Parser;
+use clap::{CommandFactory, Parser};
 use klamm_operations::units;
 
 use crate::cli::{Cli, Command};
@@ -86,10 +83,12 @@ const DELAY_NOTED: Duration = Duration::from_secs(2);
 
 fn main() -> ExitCode {
     option_env!("KLAMM_BUILT_FROM").into_iter().for_each(klamm_broker::set_commit);
+    klamm_node::notices::show_with(note);
     let result = match kafka_tools::invocation(std::env::args_os().collect()) {
         Invocation::Own(arguments) => {
             let cli = Cli::parse_from(kafka_flags::translate(arguments));
             logging::start(cli.verbose);
+            note_unoptimised_build(&cli.command);
             run(&cli.command, cli.verbose)
         }
         Invocation::Tool(tool, arguments) => {
@@ -105,6 +104,21 @@ fn main() -> ExitCode {
             tell(&failure);
             ExitCode::from(failure.exit_code())
         }
+    }
+}
+
+/// Keeps people from judging Klamm's speed by the build of `cargo run`.
+fn note_unoptimised_build(command: &Command) {
+    let is_noted = match command {
+        Command::Dev(_) => true,
+        // Programs that start a node take its first line for the one that says that it is ready.
+        Command::Start(_) => std::io::stderr().is_terminal(),
+        _ => false,
+    };
+    if is_noted && env!("KLAMM_OPT_LEVEL") == "0" {
+        note(
+            "this build is not optimised, and several times slower; for real work, run cargo install --locked --path crates/klamm",
+        );
     }
 }
 
@@ -148,7 +162,7 @@ fn run(command: &Command, verbose: u8) -> Result<(), Failure> {
         Command::Cert(command) => command.run(),
         Command::Settings(command) => command.run(),
         Command::RandomUuid(command) => command.run(),
-        Command::Completions(command) => command.run(),
+        Command::Completions(command) => command.run(Cli::command()),
         Command::CompleteNames(command) => block_on(command.run()),
     }
 }

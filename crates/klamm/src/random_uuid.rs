@@ -1,8 +1,7 @@
 //! `klamm random-uuid`: an id for a cluster or a directory.
 
 use clap::Args;
-use klamm_broker::environment::{Random, SystemRandom};
-use klamm_protocol::Uuid;
+use klamm_node::random_uuid;
 
 use crate::failure::Failure;
 use crate::output::Output;
@@ -17,11 +16,4 @@ impl RandomUuid {
         output.line(random_uuid().to_string())?;
         output.flush()
     }
-}
-
-/// An id that nobody else has. A leading dash is avoided: on a command line it would look like an option.
-pub(crate) fn random_uuid() -> Uuid {
-    let draws = std::iter::repeat_with(|| Uuid::from_u128(SystemRandom.next_u128()));
-    let mut fit = draws.filter(|id| *id != Uuid::ZERO && !id.to_string().starts_with('-'));
-    fit.next().unwrap_or_default()
 }

@@ -19,7 +19,7 @@ pub(crate) async fn asked_to_stop() -> io::Result<()> {
 /// Returns the SIGHUPs to come. From the first call on none ends the process any more.
 ///
 /// Operators send it to reload certificates, and systemd does not restart a service that died of it.
-pub(crate) fn hangups() -> io::Result<Signal> {
+fn hangups() -> io::Result<Signal> {
     signal(SignalKind::hangup())
 }
 

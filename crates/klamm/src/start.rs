@@ -1,22 +1,17 @@
 //! `klamm start`: the broker.
 
-use std::future::Future;
 use std::io::{self, Write};
 use std::path::PathBuf;
-use std::pin::Pin;
 use std::time::Instant;
 
 use clap::Args;
 use klamm_broker::Server;
-use klamm_broker::environment::{Environment, Place};
-use klamm_config::load::{LoadError, Loaded, Options, load};
+use klamm_config::load::{LoadError, Loaded, Options};
+use klamm_node::container;
+use klamm_node::process::{self, supervisor};
 
-use crate::console::OfNode;
-use crate::failure::{Context, Failure};
-use crate::opentelemetry::Export;
-use crate::registry::InBroker;
-use crate::supervisor::{self, HealthSocket};
-use crate::{container, environment, keytab, rest, signals, validation};
+use crate::failure::Failure;
+use crate::{logging, signals};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -80,92 +75,25 @@ impl Start {
             listen: self.listen.clone(),
         };
         if self.from_env {
-            return container::load_from_variables(options);
+            return Ok(container::load_from_variables(options)?);
         }
         container::warn_of_unread_variables("klamm start --from-env reads them");
-        let loaded = load(&options).map_err(all_problems)?;
-        keytab::adopt(&loaded, self.config.as_deref())?;
-        for warning in &loaded.warnings {
-            tracing::warn!("{warning}");
-        }
-        Ok(loaded)
+        Ok(process::load_settings(&options)?)
     }
 }
 
-/// Runs a node on threads of its own until `stop`, or until it cannot go on. Calls `ready` once it serves.
+/// Runs a node with this process's log until `stop`, or until it cannot go on. Calls `ready` once it serves.
 pub(crate) fn run_node(
     loaded: Loaded,
     stop: impl Future<Output = ()> + Send + 'static,
     ready: impl FnOnce(&Server) + Send + 'static,
 ) -> Result<(), Failure> {
-    environment::raise_open_files_limit();
-    let (environment, threads) = environment::start(loaded.node.worker_threads)?;
-    let (outcome, result) = std::sync::mpsc::channel();
-    let control = environment.clone();
-    environment.spawn(Place::Control, move || async move {
-        let _ = outcome.send(serve(loaded, control, Box::pin(stop), Box::new(ready)).await);
-    });
-    let result = result.recv().unwrap_or_else(|_| Err(Failure::new("the broker ended without a reason")));
-    threads.stop();
-    result
+    Ok(process::run(loaded, logging::level(), Box::pin(stop), Box::new(ready))?)
 }
 
-/// A line for each problem: a file is better mended once than five times.
+/// Returns a failure with a line for each problem of the settings.
 pub(crate) fn all_problems(error: LoadError) -> Failure {
-    let problems: Vec<String> = error.problems.iter().map(ToString::to_string).collect();
-    Failure::new(problems.join("\nklamm: "))
-}
-
-async fn serve(
-    loaded: Loaded,
-    environment: Environment,
-    mut stop: Pin<Box<dyn Future<Output = ()>>>,
-    ready: Box<dyn FnOnce(&Server)>,
-) -> Result<(), Failure> {
-    let mut hangups = signals::hangups().context(|| "cannot handle SIGHUP".to_owned())?;
-    let registry = InBroker::configured(&loaded)?;
-    let remote = klamm_config::RemoteConfig::new(&loaded.layers);
-    let store = (remote.is_enabled && remote.store.is_some() && loaded.node.roles.broker)
-        .then(|| klamm_remote::open(&remote));
-    let store = store.transpose().map_err(|error| Failure::new(error.to_string()))?;
-    let console = OfNode::configured(&loaded)?;
-    let is_broker = loaded.node.roles.broker;
-    let (rest, layers) = (rest::OfNode::configured(&loaded)?, loaded.layers.clone());
-    let started = tokio::select! {
-        started = klamm_broker::start_with_store(loaded, environment, store) => started,
-        _ = &mut stop => return Ok(()),
-    };
-    let mut server = started.map_err(|error| Failure::new(error.to_string()))?;
-    if let Some(export) = Export::configured() {
-        export.start(&server);
-    }
-    validation::connect_configured(&server.schemas(), &layers);
-    let health = HealthSocket::open();
-    ready(&server);
-    let registry = registry.map(|registry| registry.start(&server));
-    let rest = rest.map(|rest| rest.start(server.addresses()));
-    let console = console.and_then(|console| console.start(server.addresses()));
-    let balancer = is_broker.then(|| crate::balancer::start(&server));
-    let failed = loop {
-        tokio::select! {
-            reason = server.failed() => break Some(reason),
-            _ = &mut stop => break None,
-            Some(()) = hangups.recv() => server.reload_certificates(),
-            caller = health.caller() => supervisor::answer(&caller, &server.readiness_problems()),
-        }
-    };
-    supervisor::notify("STOPPING=1");
-    drop(health);
-    drop(console);
-    drop(balancer);
-    for service in [rest, registry].into_iter().flatten() {
-        service.stop().await;
-    }
-    let stopped = server.stop().await.map_err(|error| Failure::new(error.to_string()));
-    match failed {
-        Some(reason) => Err(Failure::new(reason)),
-        None => stopped,
-    }
+    klamm_node::Error::from(error).into()
 }
 
 /// Tells systemd, and writes the one line that a healthy broker writes.

@@ -61,3 +61,6 @@ pub const REMOTE_INDEX_BLOCK_BYTES: u64 = 256 << 10;
 
 /// Blocks that the reader of a remote segment holds.
 pub const REMOTE_BLOCKS_HELD_MAX: usize = 6;
+
+/// How long a log is left alone after compaction met damage that is still there.
+pub(crate) const UNCLEANABLE_RETRY_MS: u64 = 600_000;

@@ -21,7 +21,6 @@ mod files;
 mod index;
 mod log;
 mod names;
-mod open_files;
 mod producers;
 mod published;
 pub mod remote;
@@ -39,6 +38,7 @@ pub use dirs::{
 pub use epochs::{EpochEnd, EpochStart};
 pub use error::StorageError;
 pub use files::FileHandle;
+pub use files::open_files::OpenFiles;
 pub use index::{
     AbortedTransaction, OffsetPosition, TimestampOffset, read_offset_index, read_time_index,
     read_transaction_index,
@@ -51,7 +51,6 @@ pub use log::{ClosedSegment, LocalSegments, PreparedTruncation, SegmentSummary, 
 pub use names::{
     FileKind, FolderKind, TopicPartition, file_name, folder_name, parse_file_name, parse_folder_name,
 };
-pub use open_files::OpenFiles;
 pub use producers::{
     AppendOrigin, BatchMetadata, ProducerError, ProducerState, VerificationGuard, read_snapshot,
 };

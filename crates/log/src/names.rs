@@ -141,6 +141,35 @@ pub fn parse_file_name(name: &str) -> Option<(i64, FileKind, &str)> {
         .then_some((offset, kind, end))
 }
 
+/// A file of a remote segment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum RemoteFile {
+    /// The batches.
+    Log,
+    /// The offset index.
+    OffsetIndex,
+    /// The time index.
+    TimeIndex,
+    /// The aborted transactions.
+    TransactionIndex,
+    /// The producers at the segment's end.
+    Snapshot,
+    /// The leader epochs from the log start to the segment's end.
+    LeaderEpochs,
+}
+
+impl RemoteFile {
+    /// All files, in the order in which their sizes are listed.
+    pub const ALL: [Self; 6] = [
+        Self::Log,
+        Self::OffsetIndex,
+        Self::TimeIndex,
+        Self::TransactionIndex,
+        Self::Snapshot,
+        Self::LeaderEpochs,
+    ];
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::SeqCst};
 
 use parking_lot::Mutex;
 
+use crate::bounds::ROOM_BYTES_MIN;
 use crate::disk::Disk;
 use crate::error::{SYNC, StorageError};
 
@@ -120,4 +121,10 @@ impl Volume {
     pub(crate) fn take_deleted_files(&self) -> bool {
         self.has_deleted_files.swap(false, SeqCst)
     }
+}
+
+/// Whether the volume that holds a folder has the room that a start needs. Where that cannot be asked it is
+/// assumed.
+pub(crate) fn has_room(disk: &dyn Disk, dir: &Path) -> bool {
+    disk.space(dir).map_or(true, |space| space.usable_bytes >= ROOM_BYTES_MIN)
 }

@@ -225,8 +225,14 @@ fn aborted_records_go_and_markers_follow_when_nothing_needs_them() {
     log.remove_expired_producers(i64::MAX);
     for now_ms in [2, 10, 2000] {
         roll(&log);
-        compact_at(&log, now_ms);
+        log.compact(&log.cleanable(now_ms).unwrap().replicated_below(2), MAP_BYTES, now_ms).unwrap();
     }
+    let bytes = read_all(&log, 0);
+    let markers = klamm_records::batches(&bytes)
+        .filter(|batch| batch.as_ref().unwrap().header().attributes.is_control());
+    assert_eq!(markers.count(), 2, "another replica may lack them");
+    roll(&log);
+    compact_at(&log, 2000);
     assert_eq!(log.aborted_transactions(0, i64::MAX).unwrap(), []);
     assert!(
         klamm_records::batches(&read_all(&log, 0)).all(|batch| !batch.unwrap().header().has_producer_id())
@@ -293,6 +299,42 @@ fn a_log_that_is_cut_meanwhile_is_left_alone() {
     assert!(matches!(log.compact(&cleanable, MAP_BYTES, 0), Err(CompactionError::Interrupted)));
     assert_eq!(disk_files(&disk, ".cleaned"), [""; 0]);
     assert_eq!(kept(&log).len(), 2);
+}
+
+#[test]
+fn a_tombstone_stays_until_every_replica_has_it() {
+    let (disk, log) = new_log(config());
+    put(&log, &[("a", Some("1"))]);
+    put(&log, &[("a", None)]);
+    let compact = |replicated_offset, now_ms| {
+        roll(&log);
+        let cleanable = log.cleanable(now_ms).unwrap().replicated_below(replicated_offset);
+        log.compact(&cleanable, MAP_BYTES, now_ms).unwrap();
+        kept(&log)
+    };
+    assert_eq!(compact(0, 5000), [record(1, "a", None)], "old values go all the same");
+    assert_eq!(compact(1, 9000), [record(1, "a", None)]);
+    assert_eq!(compact(2, 9000), []);
+    assert_verified(&disk, &log);
+}
+
+#[test]
+fn an_uncleanable_log_is_tried_again_later_or_once_the_damage_is_deleted() {
+    let (disk, log) = new_log(config());
+    put(&log, &[("a", Some("1"))]);
+    roll(&log);
+    put(&log, &[("b", Some("1")), ("b", Some("2"))]);
+    roll(&log);
+    // The magic byte of the first batch.
+    disk.corrupt(&Path::new(DIR).join("00000000000000000000.log"), 16, &[9]).unwrap();
+    assert!(log.compact(&log.cleanable(0).unwrap(), MAP_BYTES, 0).is_err());
+    assert!(log.is_uncleanable());
+    assert_eq!([1000, 600_000].map(|now_ms| log.awaits_repair(now_ms)), [true, false]);
+    log.advance_log_start(log.segment_base_offsets()[1]);
+    log.delete_old_segments(0).unwrap();
+    assert!(!log.is_uncleanable() && !log.awaits_repair(0));
+    compact_at(&log, 0);
+    assert_eq!(kept(&log), [record(4, "b", Some("2"))]);
 }
 
 /// The tombstone that comes in place of what was cut would otherwise be taken for compacted already, and go

@@ -6,14 +6,14 @@
 
 use klamm_protocol::Uuid;
 use klamm_protocol::metadata_record::MetadataRecord;
-use thiserror::Error;
 
-use crate::cluster::{BrokerRegistration, ClusterImage, ControllerRegistration, RegistrationError};
+pub use crate::apply_error::ApplyError;
+use crate::cluster::{BrokerRegistration, ClusterImage, ControllerRegistration};
 use crate::configs::{ConfigResource, ConfigResourceType, ConfigsImage};
 use crate::delta::MetadataDelta;
-use crate::features::{FeatureError, FinalizedFeatures};
+use crate::features::FinalizedFeatures;
 use crate::metadata_version::MetadataVersion;
-use crate::partition::{Partition, PartitionError};
+use crate::partition::Partition;
 use crate::partition_update::PartitionUpdate;
 use crate::security::{
     AclsImage, ClientQuotasImage, DelegationTokensImage, QuotaEntity, ScramImage, ScramKey,
@@ -60,38 +60,6 @@ pub struct MetadataImage {
     pub scram: ScramImage,
     /// Delegation tokens.
     pub delegation_tokens: DelegationTokensImage,
-}
-
-/// A record that does not fit the image it is applied to: the log is damaged, or was written by newer
-/// software.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum ApplyError {
-    /// The record names a topic that does not exist.
-    #[error("no topic has id {0}")]
-    UnknownTopicId(Uuid),
-    /// The record names a topic that does not exist.
-    #[error("no topic is named '{0}'")]
-    UnknownTopic(String),
-    /// The record changes a partition that does not exist.
-    #[error("topic {} has no partition {}", .0.topic_id, .0.partition)]
-    UnknownPartition(TopicIdPartition),
-    /// The record contradicts itself or the partition it changes.
-    #[error("partition {} of topic {}: {source}", .id.partition, .id.topic_id)]
-    Partition {
-        /// The partition named.
-        id: TopicIdPartition,
-        /// What is wrong.
-        source: PartitionError,
-    },
-    /// The record does not fit the broker it names.
-    #[error(transparent)]
-    Registration(#[from] RegistrationError),
-    /// This software cannot run at the level.
-    #[error(transparent)]
-    Feature(#[from] FeatureError),
-    /// A transaction record where none may be.
-    #[error("{0}")]
-    Transaction(&'static str),
 }
 
 impl MetadataImage {

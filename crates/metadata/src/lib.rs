@@ -11,9 +11,12 @@
 //! rebuilds an equal image.
 
 pub mod acl_filter;
+mod apply_error;
 pub mod cluster;
+mod comparison;
 pub mod configs;
 pub mod delta;
+mod differing;
 pub mod directory_id;
 pub mod features;
 pub mod image;

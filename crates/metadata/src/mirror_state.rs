@@ -109,17 +109,6 @@ impl MirrorState {
                     | (Promoted | Reversed | Fenced, Truncating)
             )
     }
-
-    /// Returns the leader epoch with which a mirror of this epoch commits a group's offset. The broker checks
-    /// it and stores −1.
-    pub fn commit_epoch(epoch: i32) -> i32 {
-        i32::MIN + epoch
-    }
-
-    /// Returns the mirror's epoch if a mirror committed the offset that has this leader epoch.
-    pub fn epoch_of_commit(leader_epoch: i32) -> Option<i32> {
-        (leader_epoch < -EPOCH_LIMIT).then(|| leader_epoch - i32::MIN)
-    }
 }
 
 impl fmt::Display for MirrorState {
@@ -175,13 +164,5 @@ mod tests {
         assert!(!promoting.then(MirrorRole::Copy).may_follow(Some(&promoting)));
         assert!(!copy().then(MirrorRole::Promoted).may_follow(Some(&copy())));
         assert!(!copy().may_follow(None));
-    }
-
-    #[test]
-    fn commits_of_consumers_are_not_taken_for_a_mirrors() {
-        for epoch in [0, 7, EPOCH_LIMIT - 1] {
-            assert_eq!(MirrorState::epoch_of_commit(MirrorState::commit_epoch(epoch)), Some(epoch));
-        }
-        assert_eq!([-2, -1, 0, i32::MAX].map(MirrorState::epoch_of_commit), [None; 4]);
     }
 }

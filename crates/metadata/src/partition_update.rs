@@ -5,7 +5,7 @@ use std::sync::Arc;
 use klamm_protocol::messages::{PartitionChangeRecord, PartitionRecord};
 use klamm_protocol::metadata_record::MetadataRecord;
 
-use crate::image::ApplyError;
+use crate::apply_error::ApplyError;
 use crate::partition::Partition;
 use crate::topics::{Topic, TopicIdPartition};
 

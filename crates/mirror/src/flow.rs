@@ -4,6 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use klamm_client::{Admin, AdminConfig, AutoOffsetReset, ConfigError, ConsumerConfig, ProducerConfig};
+use klamm_config::pattern::Pattern;
 use klamm_connect::config::{Config, Settings};
 use klamm_connect::{Context, Error};
 
@@ -60,9 +61,9 @@ impl Flow {
         Ok(Self {
             source: config.get("source.cluster.alias")?,
             target: config.get("target.cluster.alias")?,
-            topics: Filter::new(&config, "topics")?,
-            groups: Filter::new(&config, "groups")?,
-            topic_configs: Filter::new(&config, "config.properties")?,
+            topics: filter(&config, "topics")?,
+            groups: filter(&config, "groups")?,
+            topic_configs: filter(&config, "config.properties")?,
             policy: ReplicationPolicy::new(&config)?,
             worker: Settings::new(),
             clusters: Default::default(),
@@ -202,6 +203,21 @@ impl fmt::Display for Flow {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}->{}", self.source, self.target)
     }
+}
+
+/// Reads `setting` and `setting.exclude`.
+fn filter(config: &Config, setting: &'static str) -> Result<Filter, Error> {
+    let exclude = patterns(config, &format!("{setting}.exclude"))?.unwrap_or_default();
+    Ok(Filter::new(setting, patterns(config, setting)?, exclude))
+}
+
+fn patterns(config: &Config, setting: &str) -> Result<Option<Vec<Pattern>>, Error> {
+    let compile =
+        |text: String| Pattern::new(&text).map_err(|problem| Error::invalid_value(setting, &text, problem));
+    config
+        .get::<Option<Vec<String>>>(setting)?
+        .map(|list| list.into_iter().map(compile).collect())
+        .transpose()
 }
 
 /// Whether all clients of a cluster take this setting.

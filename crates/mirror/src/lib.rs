@@ -9,12 +9,10 @@
 //!
 //! All state is in MirrorMaker's topics and formats. An [`Observer`] reads it, whichever program wrote it.
 
-mod bandwidth;
 mod checkpoint;
 mod connector;
 pub mod exact;
 mod file;
-mod filter;
 mod flow;
 mod heartbeat;
 mod limits;
@@ -29,11 +27,10 @@ mod status;
 mod tail;
 
 use klamm_connect::Plugin;
+pub use klamm_exact::{Bandwidth, Filter};
 
-pub use self::bandwidth::Bandwidth;
 pub use self::checkpoint::{Checkpoints, GroupSync, SyncHistory, sync_group};
 pub use self::file::MirrorFile;
-pub use self::filter::Filter;
 pub use self::flow::{Flow, Side};
 pub use self::node::Node;
 pub use self::policy::ReplicationPolicy;

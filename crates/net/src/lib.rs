@@ -12,6 +12,7 @@
 //! - An idle connection holds no buffer ([`BufferPool`]).
 
 mod buffer_pool;
+mod file_slice;
 mod inbound;
 mod network;
 mod outbound;
@@ -20,11 +21,13 @@ mod resolver;
 mod security_settings;
 mod stream;
 pub mod tls;
+mod tls_failure;
 
 pub use buffer_pool::BufferPool;
+pub use file_slice::{FileSlice, FileSource};
 pub use inbound::{FrameError, Inbound};
 pub use network::{Accepted, BoxFuture, Listener, Network, SocketBuffers, TcpNetwork, limit_blocked_writes};
-pub use outbound::{FileSlice, FileSource, Outbound};
+pub use outbound::Outbound;
 pub use resolver::resolve;
 pub use security_settings::{HeldToken, SecuritySettings, SettingError};
 pub use stream::{AsyncStream, Cutter, Stream};

@@ -3,12 +3,10 @@
 use std::collections::VecDeque;
 use std::future::Future;
 use std::io;
-use std::os::fd::BorrowedFd;
 use std::pin::pin;
-use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use crate::Stream;
+use crate::{FileSlice, Stream};
 
 /// The memory kept by an outbound buffer that has nothing to send.
 const IDLE_BYTES_MAX: usize = 16 * 1024;
@@ -21,67 +19,6 @@ const SENDFILE_TURN_BYTES: usize = 2 * TURN_BYTES;
 const COPIED_SLICE_BYTES_MAX: usize = 16 * 1024;
 /// Slices are copied only while the queue stays within this size, so a slow consumer holds little memory.
 const COPIED_BYTES_MAX: usize = 256 * 1024;
-
-/// A file that parts of answers are sent from.
-pub trait FileSource: Send + Sync {
-    /// The file's descriptor where it has one, so that the kernel can send from it.
-    fn as_fd(&self) -> Option<BorrowedFd<'_>>;
-    /// Returns bytes from `position` on if the process has them in memory, so that they are sent without a copy.
-    fn in_memory(&self, _position: u64) -> Option<&[u8]> {
-        None
-    }
-    /// Whether the range can be read without waiting for the device, as far as can be told.
-    fn is_cached(&self, position: u64, length: usize) -> bool;
-    /// Has the device begin to read the range, without waiting for it.
-    fn prefetch(&self, position: u64, length: usize);
-    /// Reads at a position, for small slices and for connections that cannot send from a descriptor.
-    ///
-    /// # Errors
-    /// Those of the disk.
-    fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize>;
-}
-
-/// A part of a file that is to be sent.
-#[derive(Clone)]
-pub struct FileSlice {
-    /// The file.
-    pub source: Arc<dyn FileSource>,
-    /// Where the part begins, in bytes.
-    pub position: u64,
-    /// Its length in bytes.
-    pub length: usize,
-}
-
-impl FileSlice {
-    /// Whether sending it would not wait for the device.
-    pub fn is_cached(&self) -> bool {
-        self.source.is_cached(self.position, self.length)
-    }
-
-    /// Brings it into the page cache; waits for the device.
-    ///
-    /// # Errors
-    /// Those of the device.
-    pub fn warm(&self) -> io::Result<()> {
-        /// No more than a kernel reads ahead at once.
-        const STEP_BYTES: usize = 128 * 1024;
-        let steps =
-            (0..self.length).step_by(STEP_BYTES).map(|from| (from, STEP_BYTES.min(self.length - from)));
-        // The device works at all of them together. Nothing is copied: a byte of each step is waited for.
-        for (from, length) in steps.clone() {
-            self.source.prefetch(self.position + from as u64, length);
-        }
-        for (from, length) in steps.clone() {
-            self.source.read_at(&mut [0], self.position + (from + length - 1) as u64)?;
-        }
-        // Whoever reads a log reads on: while this is on its way, the device has the next piece to read.
-        let end = self.position + self.length as u64;
-        for (from, length) in steps {
-            self.source.prefetch(end + from as u64, length);
-        }
-        Ok(())
-    }
-}
 
 /// A queue of bytes and file slices, sent in order.
 #[derive(Default)]
@@ -206,12 +143,14 @@ mod tests {
     use std::fs::File;
     use std::io::Write;
     use std::os::fd::AsFd;
+    use std::os::fd::BorrowedFd;
     use std::os::unix::fs::FileExt;
+    use std::sync::Arc;
 
     use tokio::io::AsyncReadExt;
 
     use super::*;
-    use crate::{Network, SocketBuffers, TcpNetwork};
+    use crate::{FileSource, Network, SocketBuffers, TcpNetwork};
 
     /// A file, and the descriptor that it is to be sent from.
     struct RealFile(File, Option<File>);

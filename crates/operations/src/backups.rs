@@ -5,11 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use klamm_client::{Admin, AdminError, NewTopic, Refusal, Topic};
+use klamm_client::unstable::{FetchFrom, fetch_one, produce};
+use klamm_client::{Admin, AdminError, NewTopic, Refusal, Topic, TopicPartition};
 use klamm_protocol::ErrorCode;
-use klamm_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use klamm_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use klamm_protocol::messages::{FetchRequest, ProduceRequest};
 use klamm_records::{BatchBuilder, DecompressLimits, NewRecord};
 use serde::{Deserialize, Serialize};
 
@@ -21,6 +19,7 @@ pub const TOPIC: &str = "_klamm-backups";
 /// Short segments let compaction keep the topic small.
 const SETTINGS: [(&str, &str); 2] = [("cleanup.policy", "compact"), ("segment.ms", "3600000")];
 const FETCH_BYTES: i32 = 1 << 20;
+const COMMIT_TIMEOUT_MS: i32 = 5000;
 /// Reports that are shown, whatever the topic holds.
 const BACKUPS_MAX: usize = 1000;
 /// A continuous backup is overdue after this many intervals without a report, and [`OVERDUE_MS_MIN`].
@@ -110,13 +109,9 @@ impl Backup {
             let mut batch = BatchBuilder::new(0);
             let (key, value) = (Some(self.place.as_bytes()), Some(&value[..]));
             batch.append(&NewRecord { timestamp: self.reported_ms, key, value, headers: &[] });
-            let partition_data = vec![PartitionProduceData { index: 0, records: Some(batch.build().into()) }];
-            let topic_data =
-                vec![TopicProduceData { name: TOPIC.into(), topic_id: topic.id, partition_data }];
-            let request = ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 5000, topic_data };
-            let response = admin.connection(Some(leader(&topic)?)).await?.call(&request).await?;
-            let mut answers = response.responses.iter().flat_map(|topic| &topic.partition_responses);
-            answers.try_for_each(|answer| answer.error_code.check().map_err(refused))
+            let connection = admin.connection(Some(leader(&topic)?)).await?;
+            let name = TopicPartition::new(TOPIC, 0);
+            produce(&connection, &name, topic.id, batch.build(), COMMIT_TIMEOUT_MS).await?.map_err(refused)
         })
     }
 }
@@ -127,14 +122,14 @@ pub fn list(admin: &Admin) -> Operation<'_, Vec<Backup>> {
         let Some(topic) = find_topic(admin).await? else { return Ok(Vec::new()) };
         let connection = admin.connection(Some(leader(&topic)?)).await?;
         let (mut backups, mut offset, mut end) = (BTreeMap::new(), 0, i64::MAX);
+        let name = TopicPartition::new(TOPIC, 0);
         while offset < end {
-            let response = connection.call(&fetch_request(&topic, offset)).await?;
-            response.error_code.check().map_err(refused)?;
-            let Some(data) = response.responses.first().and_then(|it| it.partitions.first()) else { break };
-            data.error_code.check().map_err(refused)?;
-            end = end.min(data.high_watermark);
-            let bytes = data.records.as_ref().and_then(|it| it.as_bytes()).unwrap_or_default();
-            let Some(next) = replay(bytes, &mut backups).filter(|next| *next > offset) else { break };
+            let from = FetchFrom { name: &name, topic_id: topic.id, leader_epoch: -1, offset };
+            let batches = fetch_one(&connection, from, FETCH_BYTES, 0).await?.map_err(refused)?;
+            end = end.min(batches.high_watermark);
+            let Some(next) = replay(&batches.bytes, &mut backups).filter(|next| *next > offset) else {
+                break;
+            };
             offset = next;
         }
         Ok(backups.into_values().collect())
@@ -155,13 +150,6 @@ fn replay(bytes: &[u8], backups: &mut BTreeMap<Vec<u8>, Backup>) -> Option<i64> 
         }
     }
     next
-}
-
-fn fetch_request(topic: &Topic, fetch_offset: i64) -> FetchRequest<'static> {
-    let partitions =
-        vec![FetchPartition { fetch_offset, partition_max_bytes: FETCH_BYTES, ..Default::default() }];
-    let topics = vec![FetchTopic { topic: TOPIC.into(), topic_id: topic.id, partitions }];
-    FetchRequest { max_bytes: FETCH_BYTES, topics, ..Default::default() }
 }
 
 async fn find_topic(admin: &Admin) -> Result<Option<std::sync::Arc<Topic>>, Error> {

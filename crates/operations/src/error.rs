@@ -3,8 +3,6 @@
 use klamm_client::{AdminError, Outcomes, Refusal, RequestError, TopicPartition};
 use thiserror::Error;
 
-use crate::placement::TooFewBrokers;
-
 /// The failure of an operation.
 #[derive(Debug, Error)]
 #[non_exhaustive]
@@ -106,4 +104,13 @@ pub(crate) fn all<K, T>(outcomes: Outcomes<K, T>, name: fn(&K) -> String) -> Res
         }
     }
     if refused.is_empty() { Ok(done) } else { Err(Error::Refused(refused)) }
+}
+
+/// A partition that needs more brokers than there are.
+#[derive(Debug, PartialEq, Error)]
+#[error("{partition} has {replicas} replicas, and there are {brokers} brokers for them")]
+pub struct TooFewBrokers {
+    pub(crate) partition: TopicPartition,
+    pub(crate) replicas: usize,
+    pub(crate) brokers: usize,
 }

@@ -1,8 +1,7 @@
 //! Facts that only a node itself knows: its events, its traffic, its clients and its condition.
 //!
-//! A Klamm node shows them as read-only entries of DescribeConfigs, and only to a client that names them and
-//! may describe the cluster's settings. Each is a JSON document in pieces: `NAME`, `NAME.1`, `NAME.2`. Apache
-//! Kafka returns no such entry, which is [`Answer::NotAvailable`].
+//! A Klamm node returns each as a JSON document, to a client that may describe the cluster's settings. Apache
+//! Kafka returns none, which is [`Answer::NotAvailable`].
 //!
 //! Counters begin at the node's start. For a rate, ask twice and divide by the difference of `at_ms`.
 
@@ -10,9 +9,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use klamm_client::unstable::describe_node;
 use klamm_client::{Admin, ErrorCode};
-use klamm_protocol::messages::DescribeConfigsRequest;
-use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use klamm_protocol::extensions::{DescribeNodeRequest, facts};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -20,8 +19,6 @@ use crate::Operation;
 
 /// A node that hangs must not hold up the answers of the others.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(3);
-/// The resource type of a node's settings.
-const BROKER: i8 = 4;
 
 /// The answer of each registered broker, by id.
 pub type Answers<T> = BTreeMap<i32, Answer<T>>;
@@ -178,13 +175,13 @@ pub struct Certificate {
 /// Returns the events that each broker has kept since its start, oldest first. [`in_order`] merges them.
 #[inline(never)]
 pub fn events(admin: &Admin) -> Operation<'_, Answers<Vec<Event>>> {
-    Box::pin(ask_all(admin, EVENTS))
+    Box::pin(ask_all(admin, facts::EVENTS))
 }
 
 /// Returns the events of a node that is only a controller. `admin` is a client of that node alone.
 #[inline(never)]
 pub fn events_of_controller(admin: &Admin, id: i32) -> Operation<'_, Answer<Vec<Event>>> {
-    Box::pin(async move { Ok(ask(admin, None, id, EVENTS).await) })
+    Box::pin(async move { Ok(ask(admin, None, id, facts::EVENTS).await) })
 }
 
 /// Returns the events of all nodes that answered, oldest first.
@@ -197,29 +194,27 @@ pub fn in_order(answers: &Answers<Vec<Event>>) -> Vec<Event> {
 /// Returns each broker's traffic for each topic. The counters never fall while the topic exists.
 #[inline(never)]
 pub fn topic_traffic(admin: &Admin) -> Operation<'_, Answers<Counters<Traffic>>> {
-    Box::pin(ask_all(admin, "klamm.node.topics"))
+    Box::pin(ask_all(admin, facts::TOPICS))
 }
 
 /// Returns each broker's traffic for each of its replicas that has had any. The counters of a replica begin
 /// at 0 when it arrives on the broker.
 #[inline(never)]
 pub fn partition_traffic(admin: &Admin) -> Operation<'_, Answers<Counters<Traffic>>> {
-    Box::pin(ask_all(admin, "klamm.node.partitions"))
+    Box::pin(ask_all(admin, facts::PARTITIONS))
 }
 
 /// Returns each broker's busiest users and client ids.
 #[inline(never)]
 pub fn client_traffic(admin: &Admin) -> Operation<'_, Answers<Counters<ClientTraffic>>> {
-    Box::pin(ask_all(admin, "klamm.node.clients"))
+    Box::pin(ask_all(admin, facts::CLIENTS))
 }
 
 /// Returns each broker's condition, with its disks and certificates.
 #[inline(never)]
 pub fn conditions(admin: &Admin) -> Operation<'_, Answers<Condition>> {
-    Box::pin(ask_all(admin, "klamm.node.condition"))
+    Box::pin(ask_all(admin, facts::CONDITION))
 }
-
-const EVENTS: &str = "klamm.node.events";
 
 async fn ask_all<T: DeserializeOwned>(admin: &Admin, name: &'static str) -> Result<Answers<T>, crate::Error> {
     let brokers = admin.describe_cluster(true).await?.brokers;
@@ -236,27 +231,19 @@ async fn ask_all<T: DeserializeOwned>(admin: &Admin, name: &'static str) -> Resu
 }
 
 async fn ask<T: DeserializeOwned>(admin: &Admin, broker: Option<i32>, id: i32, name: &str) -> Answer<T> {
-    let resource = DescribeConfigsResource {
-        resource_type: BROKER,
-        resource_name: id.to_string().into(),
-        configuration_keys: Some(vec![name.to_owned().into()]),
-    };
-    let request = DescribeConfigsRequest { resources: vec![resource], ..DescribeConfigsRequest::default() };
-    let asked = async { admin.connection(broker).await?.call(&request).await };
-    let result = match tokio::time::timeout(ANSWER_TIME_MAX, asked).await {
-        Ok(Ok(response)) => response.results.into_iter().next().unwrap_or_default(),
-        Ok(Err(error)) => return Answer::Failed(error.to_string()),
-        Err(_) => return Answer::Failed(format!("it was silent for {} s", ANSWER_TIME_MAX.as_secs())),
-    };
-    let pieces = result.configs.iter().filter(|entry| entry.name.starts_with(name));
-    let document: String = pieces.filter_map(|entry| entry.value.as_deref()).collect();
-    read(result.error_code, &document)
+    let request = DescribeNodeRequest { node_id: id, fact: name.to_owned().into() };
+    let asked = async { describe_node(&admin.connection(broker).await?, &request).await };
+    match tokio::time::timeout(ANSWER_TIME_MAX, asked).await {
+        Ok(Ok(response)) => read(response.error_code, &response.document),
+        Ok(Err(error)) => Answer::Failed(error.to_string()),
+        Err(_) => Answer::Failed(format!("it was silent for {} s", ANSWER_TIME_MAX.as_secs())),
+    }
 }
 
-fn read<T: DeserializeOwned>(error_code: ErrorCode, document: &str) -> Answer<T> {
+fn read<T: DeserializeOwned>(error_code: ErrorCode, document: &[u8]) -> Answer<T> {
     match error_code {
         ErrorCode::NONE if document.is_empty() => Answer::NotAvailable,
-        ErrorCode::NONE => serde_json::from_str(document)
+        ErrorCode::NONE => serde_json::from_slice(document)
             .map_or_else(|error| Answer::Failed(format!("its answer is unreadable: {error}")), Answer::Known),
         ErrorCode::CLUSTER_AUTHORIZATION_FAILED => Answer::Denied,
         other => Answer::Failed(other.to_string()),
@@ -270,10 +257,10 @@ mod tests {
     #[test]
     fn no_entry_no_right_and_a_broken_document_are_told_apart() {
         let read = read::<Vec<Event>>;
-        assert_eq!(read(ErrorCode::NONE, "[]"), Answer::Known(Vec::new()));
-        assert_eq!(read(ErrorCode::NONE, ""), Answer::NotAvailable);
-        assert_eq!(read(ErrorCode::CLUSTER_AUTHORIZATION_FAILED, ""), Answer::Denied);
-        assert!(matches!(read(ErrorCode::NONE, "[{"), Answer::Failed(_)));
+        assert_eq!(read(ErrorCode::NONE, b"[]"), Answer::Known(Vec::new()));
+        assert_eq!(read(ErrorCode::NONE, b""), Answer::NotAvailable);
+        assert_eq!(read(ErrorCode::CLUSTER_AUTHORIZATION_FAILED, b""), Answer::Denied);
+        assert!(matches!(read(ErrorCode::NONE, b"[{"), Answer::Failed(_)));
     }
 
     #[test]

@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use klamm_client::{Admin, GroupOffset, IsolationLevel, OffsetSpec, Outcomes, TopicPartition};
 
 use crate::error::all;
-use crate::lag::Progress;
 use crate::{Error, Operation};
 
 /// The kind and the protocol type of share groups.
@@ -130,5 +129,23 @@ impl<'a> GroupOffsets<'a> {
             }
             Ok(self.admin.delete_share_group_offsets(self.group, topics).await?)
         })
+    }
+}
+
+/// How far a group of any kind is with a partition.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Progress {
+    /// The committed offset; for a share group the first record that is not finished.
+    pub offset: Option<i64>,
+    /// Share groups finish records out of order, so only the broker knows their lag.
+    pub(crate) share_lag: Option<i64>,
+}
+
+impl Progress {
+    /// Returns the lag behind a partition's end offset. It is never negative, though the end may be older
+    /// than the commit.
+    pub fn lag(&self, end: Option<i64>) -> Option<i64> {
+        self.share_lag.or_else(|| Some(end?.saturating_sub(self.offset?).max(0)))
     }
 }

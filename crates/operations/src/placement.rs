@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use klamm_client::{ClusterDescription, TopicPartition};
 
 use crate::Error;
+pub use crate::error::TooFewBrokers;
 
 /// A broker that replicas may be on.
 #[derive(Clone, Debug, PartialEq)]
@@ -36,15 +37,6 @@ pub type Load = BTreeMap<i32, usize>;
 
 /// The replicas of partitions, the preferred leader first.
 pub type Assignment = BTreeMap<TopicPartition, Vec<i32>>;
-
-/// A partition that needs more brokers than there are.
-#[derive(Debug, PartialEq, thiserror::Error)]
-#[error("{partition} has {replicas} replicas, and there are {brokers} brokers for them")]
-pub struct TooFewBrokers {
-    partition: TopicPartition,
-    replicas: usize,
-    brokers: usize,
-}
 
 /// Returns these brokers as places that take replicas. Fails if the cluster lacks one of them.
 pub fn places_of(cluster: &ClusterDescription, ids: &[i32]) -> Result<Places, Error> {

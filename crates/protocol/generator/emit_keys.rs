@@ -7,11 +7,12 @@ use super::{
     schema::{Kind, Message},
 };
 
-/// `enum ApiKey`, `API_KEYS` and the facts behind its methods.
-pub(crate) fn api_keys(messages: &[&Message]) -> Result<String, String> {
+/// `enum ApiKey`, `API_KEYS`, `EXTENSION_KEYS` and the facts behind its methods.
+pub(crate) fn api_keys(kafkas: &[&Message], extensions: &[&Message]) -> Result<String, String> {
+    let messages = [kafkas, extensions].concat();
     let mut requests: Vec<&&Message> = messages.iter().filter(|m| m.kind == Kind::Request).collect();
     requests.sort_by_key(|message| message.key);
-    let [mut variants, mut facts, mut all, mut arms] = [const { String::new() }; 4];
+    let [mut variants, mut facts, mut all, mut own, mut arms] = [const { String::new() }; 5];
     for request in &requests {
         let (api, key) = (names::api(&request.name), request.number());
         let has_response = messages.iter().any(|m| m.kind == Kind::Response && m.key == request.key);
@@ -19,7 +20,8 @@ pub(crate) fn api_keys(messages: &[&Message]) -> Result<String, String> {
             return Err(format!("{}: no response", request.name));
         }
         write_variant(&mut variants, api, key);
-        let _ = writeln!(all, "ApiKey::{api},");
+        let list = if extensions.iter().any(|m| m.key == request.key) { &mut own } else { &mut all };
+        let _ = writeln!(list, "ApiKey::{api},");
         let _ = writeln!(arms, "{key} => ApiKey::{api},");
         write_facts(&mut facts, request, api);
     }
@@ -28,9 +30,11 @@ pub(crate) fn api_keys(messages: &[&Message]) -> Result<String, String> {
          #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]\n#[repr(i16)]\n\
          pub enum ApiKey {{\n{variants}}}\n\n\
          const API_KEYS: [ApiKey; {count}] = [\n{all}];\n\n\
+         const EXTENSION_KEYS: [ApiKey; {own_count}] = [\n{own}];\n\n\
          fn from_number(number: i16) -> Option<ApiKey> {{\nSome(match number {{\n{arms}_ => return None,\n}})\n}}\n\n\
          fn facts(key: ApiKey) -> &'static Facts {{\nmatch key {{\n{facts}}}\n}}\n",
-        count = requests.len()
+        count = all.lines().count(),
+        own_count = own.lines().count()
     ))
 }
 

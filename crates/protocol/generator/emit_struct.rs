@@ -25,25 +25,27 @@ pub(crate) fn module(message: &Message, file: &[Message]) -> String {
     out
 }
 
-/// Includes all modules, re-exports the messages, and lists them for whoever needs them all.
+/// Includes all modules, and re-exports the messages.
 pub(crate) fn index(sources: &[(String, Vec<Message>)]) -> String {
     let mut out = String::new();
-    let mut every = String::new();
     for (stem, messages) in sources {
         let _ = writeln!(out, "include!(concat!(env!(\"OUT_DIR\"), \"/{stem}.rs\"));");
         for message in messages {
             let (name, snake) = (&message.name, names::snake_case(&message.name));
             let _ = writeln!(out, "pub use {snake}::{name};");
-            let _ = write!(every, " {name}");
         }
     }
-    let _ = write!(
-        out,
+    out
+}
+
+/// Lists Kafka's messages for tests and tools that need them all.
+pub(crate) fn for_each(messages: &[&Message]) -> String {
+    let every: String = messages.iter().flat_map(|message| [" ", message.name.as_str()]).collect();
+    format!(
         "\n/// Calls the macro `$callback` with the names of all messages, for tests and tools that must \
          reach every one.\n#[doc(hidden)]\n#[macro_export]\nmacro_rules! for_each_message {{\n\
          ($callback:ident) => {{ $callback! {{{every} }} }};\n}}\n"
-    );
-    out
+    )
 }
 
 fn definition(out: &mut String, message: &Message, structure: &Struct, is_top: bool) {

@@ -24,20 +24,17 @@ use schema::Message;
 
 /// Generates everything in `schema_dir` into `out_dir`.
 pub(crate) fn run(schema_dir: &Path, out_dir: &Path) -> Result<(), Box<dyn Error>> {
-    let mut sources = Vec::new();
-    for path in schema_files(schema_dir)? {
-        let text = fs::read_to_string(&path)?;
-        let messages = parse::messages(&text).map_err(|e| format!("{}: {e}", path.display()))?;
-        let stem = path.file_stem().and_then(|s| s.to_str()).ok_or("a schema file without a name")?;
-        sources.push((stem.to_owned(), messages));
-    }
-    for (stem, messages) in &sources {
+    let sources = read(&[schema_dir.join("rpc"), schema_dir.to_owned()])?;
+    let extensions = read(&[schema_dir.join("extensions")])?;
+    for (stem, messages) in sources.iter().chain(&extensions) {
         let modules: String = messages.iter().map(|m| emit_struct::module(m, messages)).collect();
         fs::write(out_dir.join(format!("{stem}.rs")), modules)?;
     }
-    let all: Vec<&Message> = sources.iter().flat_map(|(_, messages)| messages).collect();
-    fs::write(out_dir.join("messages.rs"), emit_struct::index(&sources))?;
-    fs::write(out_dir.join("api_keys.rs"), emit_keys::api_keys(&all)?)?;
+    let kafkas: Vec<&Message> = sources.iter().flat_map(|(_, messages)| messages).collect();
+    let own: Vec<&Message> = extensions.iter().flat_map(|(_, messages)| messages).collect();
+    fs::write(out_dir.join("messages.rs"), emit_struct::index(&sources) + &emit_struct::for_each(&kafkas))?;
+    fs::write(out_dir.join("extensions.rs"), emit_struct::index(&extensions))?;
+    fs::write(out_dir.join("api_keys.rs"), emit_keys::api_keys(&kafkas, &own)?)?;
     for (stem, messages) in &sources {
         if let Some(enums) = emit_records::enums(stem, messages) {
             fs::write(out_dir.join(format!("{stem}-enums.rs")), enums)?;
@@ -48,10 +45,24 @@ pub(crate) fn run(schema_dir: &Path, out_dir: &Path) -> Result<(), Box<dyn Error
     Ok(())
 }
 
+/// The stem of a schema file's name, and its messages.
+type Source = (String, Vec<Message>);
+
+fn read(folders: &[PathBuf]) -> Result<Vec<Source>, Box<dyn Error>> {
+    let mut sources = Vec::new();
+    for path in schema_files(folders)? {
+        let text = fs::read_to_string(&path)?;
+        let messages = parse::messages(&text).map_err(|e| format!("{}: {e}", path.display()))?;
+        let stem = path.file_stem().and_then(|s| s.to_str()).ok_or("a schema file without a name")?;
+        sources.push((stem.to_owned(), messages));
+    }
+    Ok(sources)
+}
+
 /// Every message file, in a fixed order; `errors.txt` has a notation of its own.
-fn schema_files(dir: &Path) -> Result<Vec<PathBuf>, Box<dyn Error>> {
+fn schema_files(folders: &[PathBuf]) -> Result<Vec<PathBuf>, Box<dyn Error>> {
     let mut paths = Vec::new();
-    for folder in [dir.join("rpc"), dir.to_owned()] {
+    for folder in folders {
         for entry in fs::read_dir(folder)? {
             let path = entry?.path();
             let is_text = path.extension().is_some_and(|e| e == "txt");

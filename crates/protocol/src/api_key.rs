@@ -17,8 +17,10 @@ struct Facts {
 }
 
 impl ApiKey {
-    /// All of them, by rising number.
+    /// All of Kafka's, by rising number.
     pub const ALL: &'static [ApiKey] = &API_KEYS;
+    /// Klamm's [own](crate::extensions), by rising number.
+    pub const EXTENSIONS: &'static [ApiKey] = &EXTENSION_KEYS;
 
     /// The API with this number.
     pub fn from_i16(number: i16) -> Option<Self> {

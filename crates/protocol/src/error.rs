@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::{Reader, VersionRange};
+use crate::VersionRange;
 
 /// Why bytes are no message: what is wrong, where, and while reading which message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -77,8 +77,8 @@ pub enum DecodeErrorKind {
 
 impl DecodeError {
     #[cold]
-    pub(crate) fn new(r: &Reader<'_>, kind: DecodeErrorKind) -> Self {
-        Self { kind, position: r.position(), message: None }
+    pub(crate) fn at(position: usize, kind: DecodeErrorKind) -> Self {
+        Self { kind, position, message: None }
     }
 
     /// Names the message; the innermost name stays.
@@ -92,7 +92,7 @@ impl DecodeError {
         self.kind
     }
 
-    /// Where: bytes from the start of what the [`Reader`] was given.
+    /// Where: bytes from the start of what the [`Reader`](crate::Reader) was given.
     pub fn position(&self) -> usize {
         self.position
     }
@@ -160,5 +160,14 @@ impl EncodeError {
     #[cold]
     pub(crate) fn unsupported(message: &'static str, field: &'static str, version: i16) -> Self {
         Self::UnsupportedVersion { message, field, version }
+    }
+}
+
+impl VersionRange {
+    pub(crate) fn check_encode(self, message: &'static str, version: i16) -> Result<(), EncodeError> {
+        match self.contains(version) {
+            true => Ok(()),
+            false => Err(EncodeError::UnknownVersion { message, version, supported: self }),
+        }
     }
 }

@@ -1,46 +1,6 @@
 //! The traits of all messages.
 
-use std::fmt;
-
-use crate::{ApiKey, DecodeError, DecodeErrorKind, EncodeError, Reader, Writer};
-
-/// A range of versions, ends included.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct VersionRange {
-    /// The oldest version.
-    pub min: i16,
-    /// The newest version.
-    pub max: i16,
-}
-
-impl VersionRange {
-    /// Whether `version` lies in the range.
-    pub const fn contains(self, version: i16) -> bool {
-        self.min <= version && version <= self.max
-    }
-
-    /// The versions both ranges have, if any.
-    pub fn intersection(self, other: Self) -> Option<Self> {
-        let both = Self { min: self.min.max(other.min), max: self.max.min(other.max) };
-        (both.min <= both.max).then_some(both)
-    }
-
-    pub(crate) fn check_encode(self, message: &'static str, version: i16) -> Result<(), EncodeError> {
-        match self.contains(version) {
-            true => Ok(()),
-            false => Err(EncodeError::UnknownVersion { message, version, supported: self }),
-        }
-    }
-}
-
-impl fmt::Display for VersionRange {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.min == self.max {
-            true => write!(f, "{}", self.min),
-            false => write!(f, "{}-{}", self.min, self.max),
-        }
-    }
-}
+use crate::{ApiKey, DecodeError, DecodeErrorKind, EncodeError, Reader, VersionRange, Writer};
 
 /// A message: what has a name and versions of its own.
 pub trait Message {

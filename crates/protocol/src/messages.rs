@@ -6,12 +6,12 @@
 //! always begin as null.
 
 /// What the generated modules use.
-mod prelude {
-    pub(super) use std::borrow::Cow;
+pub(crate) mod prelude {
+    pub(crate) use std::borrow::Cow;
 
-    pub(super) use crate::message::decode_message;
-    pub(super) use crate::writer::required;
-    pub(super) use crate::{
+    pub(crate) use crate::message::decode_message;
+    pub(crate) use crate::writer::required;
+    pub(crate) use crate::{
         ApiKey, Decode, DecodeError, Encode, EncodeError, ErrorCode, IntoStatic, Message, Reader, Records,
         Request, Uuid, VersionRange, Writer,
     };

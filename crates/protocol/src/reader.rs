@@ -434,6 +434,13 @@ impl Reader<'_> {
     }
 }
 
+impl DecodeError {
+    #[cold]
+    pub(crate) fn new(r: &Reader<'_>, kind: DecodeErrorKind) -> Self {
+        Self::at(r.position(), kind)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

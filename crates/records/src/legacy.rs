@@ -4,10 +4,10 @@
 //! set are absolute in magic 0 and relative in magic 1, where the wrapper has the offset of the last message.
 
 use crate::codec::Inflater;
-use crate::stream::Stream;
+use crate::inflated::Stream;
 use crate::{
     Attributes, Batch, BatchError, BatchHeader, Compression, DecompressLimits, Headers, NO_TIMESTAMP, Record,
-    RecordError, Records, TimestampType,
+    RecordError, TimestampType,
 };
 
 /// A batch of any magic.
@@ -57,14 +57,6 @@ impl<'a> AnyBatch<'a> {
         match self {
             Self::V2(batch) => batch.check_crc(),
             Self::Legacy(batch) => batch.check_crc(),
-        }
-    }
-
-    /// The records, each borrowed until the next is read.
-    pub fn records(&self, limits: DecompressLimits) -> Result<Records<'a>, RecordError> {
-        match self {
-            Self::V2(batch) => batch.records(limits),
-            Self::Legacy(batch) => batch.records(limits),
         }
     }
 }
@@ -160,20 +152,7 @@ impl<'a> LegacyBatch<'a> {
         if stored == computed { Ok(()) } else { Err(BatchError::Crc { stored, computed }) }
     }
 
-    fn records(&self, limits: DecompressLimits) -> Result<Records<'a>, RecordError> {
-        match self.attributes.compression() {
-            Some(Compression::None) => Ok(Records::single(self.record(self.offset, None))),
-            Some(codec @ (Compression::Gzip | Compression::Snappy | Compression::Lz4)) => {
-                Ok(Records::wrapped(WrappedSet::new(self, codec, limits)?))
-            }
-            _ => {
-                let id = self.attributes.compression_id();
-                Err(RecordError::Decompress(format!("codec {id} is not one of magic {}", self.magic)))
-            }
-        }
-    }
-
-    fn record(&self, offset: i64, append_time: Option<i64>) -> Record<'a> {
+    pub(crate) fn record(&self, offset: i64, append_time: Option<i64>) -> Record<'a> {
         let timestamp = append_time.filter(|_| self.magic > 0).unwrap_or(self.timestamp);
         Record { offset, timestamp, key: self.key, value: self.value, headers: Headers::default() }
     }
@@ -213,7 +192,7 @@ pub(crate) struct WrappedSet {
 }
 
 impl WrappedSet {
-    fn new(
+    pub(crate) fn new(
         wrapper: &LegacyBatch<'_>,
         codec: Compression,
         limits: DecompressLimits,

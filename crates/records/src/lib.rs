@@ -20,6 +20,7 @@ mod codec;
 mod control;
 mod crc_shift;
 mod header;
+mod inflated;
 mod legacy;
 mod mirror_write;
 mod produce;
@@ -34,13 +35,14 @@ pub use builder::{BatchBuilder, NewRecord};
 pub use codec::Codec;
 pub use control::{ControlError, ControlType, EndTxnMarker};
 pub use header::{BatchError, BatchHeader, increment_sequence};
+pub use inflated::DecompressLimits;
 pub use legacy::{AnyBatch, AnyBatches, LegacyBatch, any_batches};
 pub use mirror_write::{MirrorAction, MirrorWrite, MirrorWriteError};
 pub use produce::{
     ProduceError, ProduceRules, RefusalReason, RefusedRecord, validate_and_inspect, validate_produce,
 };
 pub use record::{Header, Headers, Record, RecordError, RecordIter};
-pub use stream::{DecompressLimits, Records};
+pub use stream::Records;
 
 /// Producer id of a batch whose producer is neither idempotent nor transactional.
 pub const NO_PRODUCER_ID: i64 = -1;

@@ -1,7 +1,6 @@
 //! An exact mirror's write to a partition of its copy.
 //!
-//! It takes the place of the records in a Produce request whose `acks` is [`MirrorWrite::ACKS`]. A broker
-//! without exact mirrors refuses such a request. The bytes, big-endian:
+//! Version 0 of the request MirrorWrite carries one for each partition. The bytes, big-endian:
 //!
 //! | Bytes | Field |
 //! |---|---|
@@ -61,9 +60,6 @@ pub enum MirrorAction<'a> {
 pub struct MirrorWriteError(String);
 
 impl<'a> MirrorWrite<'a> {
-    /// The `acks` of a mirror's Produce request: the letters `KM`.
-    pub const ACKS: i16 = 0x4b4d;
-
     /// Returns the bytes. Batches are compressed with `codec` unless their producer has compressed them.
     pub fn encode(&self, codec: Codec) -> Vec<u8> {
         let (action, end_offset, offset, batches): (u8, i64, i64, &[u8]) = match &self.action {

@@ -4,28 +4,11 @@ use std::borrow::Cow;
 use std::cell::Cell;
 use std::mem;
 
-use crate::codec::Inflater;
-use crate::legacy::WrappedSet;
+use crate::inflated::{DecompressLimits, PIECE_BYTES, Stream};
+use crate::legacy::{AnyBatch, LegacyBatch, WrappedSet};
 use crate::record::{Origin, Prelude};
 use crate::varint::Cursor;
 use crate::{Batch, BatchHeader, Compression, Record, RecordError, RecordIter};
-
-/// How much decompression may bring forth.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct DecompressLimits {
-    /// Largest record of a compressed batch in bytes: `max.decompressed.message.bytes` (Kafka 4.4).
-    pub record_bytes_max: usize,
-    /// Largest body of a compressed batch in bytes. Kafka has no such limit; this one bounds the time that a
-    /// small hostile batch can cost, and the memory where a whole body is needed at once.
-    pub batch_bytes_max: usize,
-}
-
-impl Default for DecompressLimits {
-    /// Kafka's default for a record, which is no limit, and 1 GiB for a batch.
-    fn default() -> Self {
-        Self { record_bytes_max: i32::MAX as usize - 8, batch_bytes_max: 1 << 30 }
-    }
-}
 
 impl<'a> Batch<'a> {
     /// The records, each borrowed until the next is read. Memory follows the largest record.
@@ -127,9 +110,6 @@ pub(crate) struct Scan<'a> {
     count: i32,
     index: i32,
 }
-
-/// Records up to this size are looked at in one piece, larger ones in passing.
-const PIECE_BYTES: usize = 64 * 1024;
 
 impl<'a> Scan<'a> {
     pub(crate) fn new(batch: &Batch<'a>, limits: DecompressLimits) -> Result<Self, RecordError> {
@@ -273,105 +253,27 @@ impl Drop for Scan<'_> {
     }
 }
 
-/// A field read from a stream and the bytes it took.
-struct Field<T> {
-    value: T,
-    size: usize,
+impl<'a> AnyBatch<'a> {
+    /// The records, each borrowed until the next is read.
+    pub fn records(&self, limits: DecompressLimits) -> Result<Records<'a>, RecordError> {
+        match self {
+            Self::V2(batch) => batch.records(limits),
+            Self::Legacy(batch) => batch.records(limits),
+        }
+    }
 }
 
-/// The longest run of fields that is read at once: attributes, timestamp delta, offset delta.
-const FIELD_BYTES_MAX: usize = 16;
-
-/// Decompressed bytes, of which those from `position` on are still to be read.
-pub(crate) struct Stream<'a> {
-    inflater: Inflater<'a>,
-    limits: DecompressLimits,
-    buffer: Vec<u8>,
-    position: usize,
-    inflated: usize,
-    finished: bool,
-    /// Whether what was read stays in the buffer.
-    keeps: bool,
-}
-
-impl<'a> Stream<'a> {
-    fn new(compression: Compression, body: &'a [u8], limits: DecompressLimits) -> Result<Self, RecordError> {
-        let inflater =
-            Inflater::new(compression, body, BatchHeader::MAGIC).map_err(RecordError::Decompress)?;
-        Ok(Self::over(inflater, limits))
-    }
-
-    pub(crate) fn over(inflater: Inflater<'a>, limits: DecompressLimits) -> Self {
-        let buffer = Vec::new();
-        Self { inflater, limits, buffer, position: 0, inflated: 0, finished: false, keeps: false }
-    }
-
-    /// Everything, in one piece.
-    pub(crate) fn into_whole(mut self) -> Result<Vec<u8>, RecordError> {
-        while self.fill()? {}
-        Ok(self.buffer)
-    }
-
-    fn available(&self) -> &[u8] {
-        &self.buffer[self.position..]
-    }
-
-    fn consume(&mut self, len: usize) {
-        self.position += len;
-    }
-
-    /// Decompresses the next piece. What was consumed makes room first, once that costs little.
-    fn fill(&mut self) -> Result<bool, RecordError> {
-        if !self.keeps && self.position >= self.buffer.len() / 2 {
-            self.buffer.drain(..self.position);
-            self.position = 0;
+impl<'a> LegacyBatch<'a> {
+    fn records(&self, limits: DecompressLimits) -> Result<Records<'a>, RecordError> {
+        match self.attributes.compression() {
+            Some(Compression::None) => Ok(Records::single(self.record(self.offset, None))),
+            Some(codec @ (Compression::Gzip | Compression::Snappy | Compression::Lz4)) => {
+                Ok(Records::wrapped(WrappedSet::new(self, codec, limits)?))
+            }
+            _ => {
+                let id = self.attributes.compression_id();
+                Err(RecordError::Decompress(format!("codec {id} is not one of magic {}", self.magic)))
+            }
         }
-        let before = self.buffer.len();
-        let more = self.inflater.fill(&mut self.buffer).map_err(RecordError::Decompress)?;
-        self.inflated += self.buffer.len() - before;
-        if self.inflated > self.limits.batch_bytes_max {
-            return Err(RecordError::BatchTooLarge { max: self.limits.batch_bytes_max });
-        }
-        self.finished = !more;
-        Ok(more)
-    }
-
-    /// Decompresses until `len` bytes are available or the end is reached.
-    fn require_or_end(&mut self, len: usize) -> Result<(), RecordError> {
-        while self.available().len() < len && !self.finished {
-            self.fill()?;
-        }
-        Ok(())
-    }
-
-    fn require(&mut self, len: usize) -> Result<(), RecordError> {
-        self.require_or_end(len)?;
-        if self.available().len() < len { Err(RecordError::Ended) } else { Ok(()) }
-    }
-
-    fn skip(&mut self, mut len: usize) -> Result<(), RecordError> {
-        while len > self.available().len() {
-            len -= self.available().len();
-            self.position = self.buffer.len();
-            self.require(1)?;
-        }
-        self.consume(len);
-        Ok(())
-    }
-
-    /// Reads a short field that takes at most `len_max` bytes; none if it does not fit.
-    fn field<T>(
-        &mut self,
-        len_max: usize,
-        read: impl FnOnce(&mut Cursor<'_>) -> Option<T>,
-    ) -> Result<Option<Field<T>>, RecordError> {
-        self.require_or_end(FIELD_BYTES_MAX)?;
-        let available = self.available();
-        let before = available.len().min(len_max);
-        let mut cursor = Cursor::new(&available[..before]);
-        let Some(value) = read(&mut cursor) else { return Ok(None) };
-        let size = before - cursor.bytes.len();
-        self.consume(size);
-        Ok(Some(Field { value, size }))
     }
 }

@@ -7,8 +7,10 @@ use std::time::Duration;
 use klamm_client::AdminConfig;
 use klamm_config::endpoint::HostPort;
 use klamm_net::SecuritySettings;
+use klamm_serdes::ConfigError;
 
-use crate::api::LEVELS;
+pub(crate) const LEVELS: [&str; 7] =
+    ["NONE", "BACKWARD", "FORWARD", "FULL", "BACKWARD_TRANSITIVE", "FORWARD_TRANSITIVE", "FULL_TRANSITIVE"];
 
 /// Confluent's registry learns this file's name from the JVM's JAAS file.
 pub(crate) const USERS_FILE: &str = "klamm.authentication.file";
@@ -55,22 +57,6 @@ pub(crate) struct LoginConfig {
     pub(crate) roles: Vec<String>,
     pub(crate) open_paths: Vec<String>,
     pub(crate) users_file: Option<PathBuf>,
-}
-
-/// Why a setting is not taken.
-#[derive(Debug, thiserror::Error)]
-pub enum ConfigError {
-    /// The registry has no such setting.
-    #[error("{0} is not a setting of Klamm's schema registry")]
-    Unknown(String),
-    /// The value cannot be used.
-    #[error("{name}: {problem}")]
-    Invalid {
-        /// The setting.
-        name: String,
-        /// The problem with its value.
-        problem: String,
-    },
 }
 
 impl Default for Config {

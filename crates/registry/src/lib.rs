@@ -1,8 +1,11 @@
-//! A schema registry with Confluent's REST API, and serdes that use it.
+//! A schema registry with Confluent's REST API.
 //!
-//! Applications use [`Client`], [`Serializer`] and [`Deserializer`]; see `examples/typed_orders.rs`.
 //! [`Server`] runs a registry node. [`Registry`] is the machine inside it: requests in, responses and records
 //! out, without any I/O.
+//!
+//! [`Client`], [`Serializer`] and [`Deserializer`] are those of `klamm-serdes`. A program that runs no registry
+//! should depend on that crate instead. This one turns on `preserve_order` and `float_roundtrip` of `serde_json`
+//! for the whole program, because the keys in the topic and the guids depend on the exact text of JSON.
 //!
 //! Invariants:
 //! - The state is what the topic replays to, and nothing else.
@@ -13,25 +16,18 @@
 pub mod unstable;
 
 mod api;
-mod client;
 mod config;
-mod footprint;
-mod formats;
-mod java;
 mod limits;
-mod schema;
-mod serdes;
 mod server;
 mod store;
-mod validation;
-mod wire;
+
+pub use klamm_serdes::{
+    Client, ConfigError, Deserializer, Error, Guid, KEY_HEADER, Metadata, Payload, Reference, Registered,
+    Schema, SchemaId, SchemaType, Serializer, VALUE_HEADER,
+};
 
 pub use self::api::{Registry, Request, Response};
-pub use self::client::{Client, Error, Registered};
-pub use self::config::{Config, ConfigError};
-pub use self::schema::{Guid, Metadata, Reference, Schema, SchemaType};
-pub use self::serdes::{Deserializer, KEY_HEADER, Payload, Serializer, VALUE_HEADER};
+pub use self::config::Config;
 pub use self::server::{Server, ServerError};
 pub use self::store::UnknownRecord;
 pub use self::store::record::Record;
-pub use self::wire::SchemaId;

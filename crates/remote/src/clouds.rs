@@ -8,10 +8,10 @@ use std::time::Duration;
 use klamm_config::RemoteConfig;
 use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::azure::{AzureConfigKey, MicrosoftAzure, MicrosoftAzureBuilder};
-use object_store::client::{HttpClient, HttpConnector};
 use object_store::gcp::{GoogleCloudStorage, GoogleCloudStorageBuilder, GoogleConfigKey};
-use object_store::{ClientConfigKey, ClientOptions, RetryConfig};
+use object_store::{ClientConfigKey, RetryConfig};
 
+use crate::client::Client;
 use crate::{OpenError, required};
 
 /// Repetitions of a request that failed or timed out. After them the broker starts its work anew, which for a
@@ -43,7 +43,7 @@ pub(crate) fn s3(config: &RemoteConfig, further: &[(&str, &str)]) -> Result<Amaz
     // Not every compatible service has the bulk request.
     let builder = builder.with_disable_bulk_delete(true).with_allow_http(true);
     let builder = builder.with_bucket_name(bucket(config)?).with_retry(retry(config));
-    builder.with_http_connector(Client::new(config)?).build().map_err(|error| failed("S3", error))
+    builder.with_http_connector(client(config)?).build().map_err(|error| failed("S3", error))
 }
 
 pub(crate) fn azure(config: &RemoteConfig, further: &[(&str, &str)]) -> Result<MicrosoftAzure, OpenError> {
@@ -73,7 +73,7 @@ pub(crate) fn azure(config: &RemoteConfig, further: &[(&str, &str)]) -> Result<M
     sent.iter().try_for_each(|(name, key)| check_header(name, builder.get_config_value(key)))?;
     let builder =
         builder.with_allow_http(true).with_container_name(bucket(config)?).with_retry(retry(config));
-    builder.with_http_connector(Client::new(config)?).build().map_err(|error| failed("Azure", error))
+    builder.with_http_connector(client(config)?).build().map_err(|error| failed("Azure", error))
 }
 
 pub(crate) fn gcs(config: &RemoteConfig, further: &[(&str, &str)]) -> Result<GoogleCloudStorage, OpenError> {
@@ -93,7 +93,7 @@ pub(crate) fn gcs(config: &RemoteConfig, further: &[(&str, &str)]) -> Result<Goo
     }
     let builder = builder.with_config(GoogleConfigKey::Client(ClientConfigKey::AllowHttp), "true");
     let builder = builder.with_bucket_name(bucket(config)?).with_retry(retry(config));
-    builder.with_http_connector(Client::new(config)?).build().map_err(|error| failed("GCS", error))
+    builder.with_http_connector(client(config)?).build().map_err(|error| failed("GCS", error))
 }
 
 pub(crate) fn bucket(config: &RemoteConfig) -> Result<&str, OpenError> {
@@ -138,8 +138,7 @@ fn check_profile(profile: Option<&str>, has_credentials: bool) -> Result<(), Ope
     if has_credentials || profile.is_none_or(str::is_empty) {
         return Ok(());
     }
-    let advice =
-        "profiles are not read; set klamm.remote.credentials.file, or unset it to use the machine's role";
+    let advice = "profiles are not read; give the keys or a file of credentials, or unset it to use the machine's role";
     Err(failed("AWS_PROFILE", advice))
 }
 
@@ -190,45 +189,22 @@ fn retry(config: &RemoteConfig) -> RetryConfig {
     RetryConfig { max_retries: RETRIES_MAX as usize, retry_timeout, ..RetryConfig::default() }
 }
 
-/// Makes HTTP clients with Klamm's TLS provider and trusted authorities.
-#[derive(Debug)]
-struct Client {
-    timeout: Duration,
-    authorities: Vec<reqwest::Certificate>,
-}
-
-impl Client {
-    fn new(config: &RemoteConfig) -> Result<Self, OpenError> {
-        let mut authorities = Vec::new();
-        if let Some(path) = &config.ca_file {
-            authorities = reqwest::Certificate::from_pem_bundle(read(path)?.as_bytes()).unwrap_or_default();
-            if authorities.is_empty() {
-                return Err(failed(path, "the file has no certificate in PEM format"));
-            }
+fn client(config: &RemoteConfig) -> Result<Client, OpenError> {
+    let mut authorities = Vec::new();
+    if let Some(path) = &config.ca_file {
+        authorities = reqwest::Certificate::from_pem_bundle(read(path)?.as_bytes()).unwrap_or_default();
+        if authorities.is_empty() {
+            return Err(failed(path, "the file has no certificate in PEM format"));
         }
-        Ok(Self { timeout: timeout(config), authorities })
     }
-}
-
-impl HttpConnector for Client {
-    /// The options keep an identity token off plain HTTP, and the wait for a metadata service short.
-    fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        let option = |key| options.get_config_value(&key).unwrap_or_default();
-        let mut builder = klamm_http::client_builder_for_own_trust()
-            .timeout(self.timeout)
-            .tls_certs_merge(self.authorities.clone())
-            .https_only(option(ClientConfigKey::AllowHttp) == "false");
-        if let Some(Ok(seconds)) = option(ClientConfigKey::ConnectTimeout).strip_suffix('s').map(str::parse) {
-            builder = builder.connect_timeout(Duration::from_secs(seconds));
-        }
-        let failed =
-            |error: reqwest::Error| object_store::Error::Generic { store: "HTTP", source: error.into() };
-        builder.build().map(HttpClient::new).map_err(failed)
-    }
+    Ok(Client { timeout: timeout(config), authorities })
 }
 
 #[cfg(test)]
 mod tests {
+    use object_store::ClientOptions;
+    use object_store::client::HttpConnector;
+
     use super::*;
 
     #[test]

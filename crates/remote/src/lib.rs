@@ -4,6 +4,7 @@
 //! their own, so signatures and TLS never delay a thread that serves clients. [`Place`] opens the same stores
 //! by a URL, for programs that make their own requests.
 
+mod client;
 mod clouds;
 mod place;
 mod store;

@@ -91,7 +91,11 @@ impl Place {
         }
     }
 
-    fn open_folder(folder: &Path) -> Result<Self, OpenError> {
+    /// Returns the store in a folder.
+    ///
+    /// # Errors
+    /// The folder does not exist.
+    pub fn open_folder(folder: &Path) -> Result<Self, OpenError> {
         let missing = || OpenError(format!("{} is no folder; create or mount it", folder.display()));
         let folder = folder.canonicalize().ok().filter(|it| it.is_dir()).ok_or_else(missing)?;
         let files = LocalFileSystem::new_with_prefix(&folder).map_err(|_| missing())?.with_fsync(true);

@@ -1,6 +1,35 @@
 //! A leader's view of one follower.
 
-use crate::leader::{FollowerFetch, LogPosition};
+/// What a step looks at beside the leader's own state.
+#[derive(Debug, Clone, Copy)]
+pub struct LogPosition {
+    /// A time that never goes back, in milliseconds.
+    pub now_ms: i64,
+    /// The log's high watermark.
+    pub high_watermark: i64,
+    /// Where the log ends.
+    pub end_offset: i64,
+    /// Up to where the leader's own copy counts: the log's end, or what is flushed where records are to be
+    /// flushed before they count.
+    pub own_offset: i64,
+    /// `replica.lag.time.max.ms`.
+    pub lag_time_max_ms: i64,
+    /// `min.insync.replicas`.
+    pub min_insync_replicas: i32,
+}
+
+/// A fetch by a follower.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct FollowerFetch {
+    /// The follower's broker id.
+    pub replica_id: i32,
+    /// The incarnation of that broker, −1 where the request does not say.
+    pub broker_epoch: i64,
+    /// Where it fetches, which is where its log ends.
+    pub fetch_offset: i64,
+    /// Where its log starts.
+    pub log_start_offset: i64,
+}
 
 /// An offset of a follower that has not fetched yet.
 pub(crate) const UNKNOWN_OFFSET: i64 = -1;

@@ -17,41 +17,10 @@ use std::collections::BTreeMap;
 
 use klamm_metadata::partition::Partition;
 
-use crate::follower_state::FollowerState;
+use crate::follower_state::{FollowerFetch, FollowerState, LogPosition};
 
 /// The broker epoch of a proposal that leaves the check of the incarnation out.
 const ANY_BROKER_EPOCH: i64 = -1;
-
-/// What a step looks at beside the leader's own state.
-#[derive(Debug, Clone, Copy)]
-pub struct LogPosition {
-    /// A time that never goes back, in milliseconds.
-    pub now_ms: i64,
-    /// The log's high watermark.
-    pub high_watermark: i64,
-    /// Where the log ends.
-    pub end_offset: i64,
-    /// Up to where the leader's own copy counts: the log's end, or what is flushed where records are to be
-    /// flushed before they count.
-    pub own_offset: i64,
-    /// `replica.lag.time.max.ms`.
-    pub lag_time_max_ms: i64,
-    /// `min.insync.replicas`.
-    pub min_insync_replicas: i32,
-}
-
-/// A fetch by a follower.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct FollowerFetch {
-    /// The follower's broker id.
-    pub replica_id: i32,
-    /// The incarnation of that broker, −1 where the request does not say.
-    pub broker_epoch: i64,
-    /// Where it fetches, which is where its log ends.
-    pub fetch_offset: i64,
-    /// Where its log starts.
-    pub log_start_offset: i64,
-}
 
 /// In-sync replicas for the controller to decide on.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -196,6 +165,21 @@ impl Leader {
     pub fn low_watermark(&self, own: i64) -> i64 {
         let present = self.followers.values().filter(|state| state.registered_epoch.is_some());
         present.map(|state| state.log_start_offset).fold(own, i64::min)
+    }
+
+    /// Returns the offset below which every assigned replica has all records, in sync or not.
+    pub fn replicated_offset(&self, high_watermark: i64) -> i64 {
+        self.held_below(high_watermark).map(|(_, offset)| offset).fold(high_watermark, i64::min)
+    }
+
+    /// Returns each follower outside the ISR, with the offset below which it is known to have the committed
+    /// records. Nothing is known of one whose broker is down: it may come back with a shorter log, or with none.
+    pub fn held_below(&self, high_watermark: i64) -> impl Iterator<Item = (i32, i64)> + '_ {
+        let outside = self.followers().filter(|(id, _)| !self.isr.contains(id));
+        outside.map(move |(id, state)| {
+            let end_offset = if state.may_join() { state.end_offset.max(0) } else { 0 };
+            (id, end_offset.min(high_watermark))
+        })
     }
 
     /// The metadata has the partition like this, still led here. What is older than what is known changes

@@ -29,6 +29,6 @@ pub use fetch_session::{
     Wanted,
 };
 pub use fetcher::{FetchKey, Fetcher, FetcherRequest, Position};
-pub use follower_state::FollowerState;
-pub use leader::{FetchRefused, FollowerFetch, IsrProposal, Leader, LeaderStep, LogPosition, ProposalAnswer};
+pub use follower_state::{FollowerFetch, FollowerState, LogPosition};
+pub use leader::{FetchRefused, IsrProposal, Leader, LeaderStep, ProposalAnswer};
 pub use throttle::Throttle;

@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use crate::limits::PLAIN_BODY_BYTES_MAX;
 use crate::problem::{NO_PARTITION, NO_TOPIC, Problem, Result};
-use crate::server::Proxy;
+use crate::proxy::Proxy;
 use crate::users::User;
 
 pub(crate) const V2: &str = "application/vnd.kafka.v2+json";

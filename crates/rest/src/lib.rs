@@ -12,12 +12,15 @@ mod config;
 mod consumers;
 mod events;
 mod format;
+mod instances;
 mod limits;
 mod metadata;
 mod problem;
 mod produce;
+mod proxy;
 mod rate;
 mod routes;
+mod serializers;
 mod server;
 mod users;
 

@@ -18,9 +18,10 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::call::{Call, V2, reply};
-use crate::consumers::Instances;
+use crate::instances::Instances;
 use crate::limits::{STOP_TIME_MAX, SWEEP_INTERVAL};
 use crate::problem::{Problem, Result};
+use crate::proxy::Proxy;
 use crate::rate::Rates;
 use crate::users::{Streams, Users};
 use crate::{Config, routes};
@@ -48,19 +49,6 @@ pub enum ServerError {
     /// The settings of the producers do not go together.
     #[error("a producer setting of the REST proxy: {0}")]
     Producer(#[from] klamm_client::ConfigError),
-}
-
-/// The state that all requests share.
-pub(crate) struct Proxy {
-    pub(crate) config: Config,
-    pub(crate) registry: klamm_registry::Client,
-    pub(crate) users: Users,
-    pub(crate) rates: Rates,
-    pub(crate) instances: Instances,
-    pub(crate) streams: Streams,
-    pub(crate) bodies: Bodies,
-    pub(crate) cluster_id: tokio::sync::OnceCell<String>,
-    guard: Guard,
 }
 
 impl Server {

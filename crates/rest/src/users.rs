@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use crate::Config;
 use crate::config::AUTHENTICATION;
 use crate::problem::{KAFKA_ERROR, Problem, Result};
-use crate::produce::Serializers;
+use crate::serializers::Serializers;
 
 pub(crate) enum Users {
     Everybody(Arc<Caller<Kept>>),

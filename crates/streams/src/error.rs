@@ -222,12 +222,32 @@ impl ProcessError {
         Self(Box::new(Raised::Here("error", error)))
     }
 
+    /// An error that `?` cannot convert, because it is no [`Error`]: an `anyhow::Error`, a [`BoxError`] or a text.
+    ///
+    /// ```
+    /// # use klamm_streams::{BoxError, ProcessError, ProcessResult};
+    /// fn look_up() -> Result<i64, BoxError> {
+    ///     Err("no such customer".into())
+    /// }
+    /// let result: ProcessResult<i64> = look_up().map_err(ProcessError::other);
+    /// assert_eq!(result.unwrap_err().to_string(), "no such customer");
+    /// ```
+    pub fn other(error: impl Into<BoxError>) -> Self {
+        Self::from_boxed(error.into())
+    }
+
     pub(crate) fn into_raised(self) -> Raised {
         *self.0
     }
 }
 
 impl fmt::Debug for ProcessError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+impl fmt::Display for ProcessError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &*self.0 {
             Raised::Here(_, error) => write!(f, "{error}"),

@@ -31,6 +31,7 @@ pub use self::error::{
     TopologyError,
 };
 pub use self::error_handler::{DeadLetter, Decision, ErrorContext, ErrorHandler, LogAndContinue, LogAndFail};
+pub use self::operators::AsyncCalls;
 pub use self::processor::{
     FixedKeyContext, FixedKeyProcessor, Processor, ProcessorContext, ProcessorSupplier, RecordMetadata,
     WithStores, with_stores,

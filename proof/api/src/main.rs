@@ -21,7 +21,7 @@ const LIBRARIES: [(&str, &[&str]); 6] = [
     ("klamm_embedded", &[]),
     ("klamm_connect", &["klamm_connect_api"]),
     ("klamm_connect_api", &[]),
-    ("klamm_registry", &[]),
+    ("klamm_registry", &["klamm_serdes"]),
 ];
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;

@@ -25,6 +25,7 @@ mod wire;
 
 use std::fs;
 use std::path::Path;
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Parser;
@@ -33,7 +34,7 @@ use crate::arguments::{Arguments, Mode};
 use crate::failure::{Failure, Result};
 use crate::machine::Machine;
 use crate::results::Results;
-use crate::target::{Launcher, klamm_binary};
+use crate::target::{Launcher, named_or_built};
 
 fn main() -> ExitCode {
     match run(&Arguments::parse()) {
@@ -94,4 +95,12 @@ fn write(arguments: &Arguments, machine: &Machine, results: &Results) -> Result<
         fs::write(path, page).map_err(Failure::doing(path.display().to_string()))?;
     }
     Ok(())
+}
+
+/// Klamm's binary: the one that was named, or one that is built from these sources.
+fn klamm_binary(arguments: &Arguments) -> Result<PathBuf> {
+    match arguments.needs_build() {
+        true => named_or_built(None),
+        false => Ok(arguments.klamm.clone().unwrap_or_default()),
+    }
 }

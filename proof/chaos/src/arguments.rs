@@ -58,7 +58,7 @@ pub(crate) struct Arguments {
 
     /// Instead of faults, kill a whole cluster in each cycle, and move foreign consumers to its mirror
     #[arg(long, value_name = "MIRROR", conflicts_with_all = ["faults", "secure", "foreign_clients", "streams"])]
-    pub(crate) fail_over: Option<crate::fail_over::Mode>,
+    pub(crate) fail_over: Option<Mode>,
 
     /// Keep the voters in the nodes' files instead of the metadata log
     #[arg(long)]
@@ -116,7 +116,7 @@ impl Arguments {
             self.set.splice(..0, crate::judges::NODE_SETTINGS.iter().map(ToString::to_string));
         }
         if self.streams.or(self.minutes).is_some() {
-            self.set.splice(..0, crate::streams::NODE_SETTINGS.iter().map(ToString::to_string));
+            self.set.splice(..0, STREAMS_NODE_SETTINGS.iter().map(ToString::to_string));
         }
         self
     }
@@ -130,3 +130,23 @@ impl Arguments {
         }
     }
 }
+
+/// The program between the clusters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Mode {
+    /// klamm mirror --exact, with its defaults
+    Exact,
+    /// Apache Kafka's MirrorMaker 2
+    MirrorMaker,
+}
+
+/// Settings of the nodes that let a dead Streams instance's tasks move within a fault.
+const STREAMS_NODE_SETTINGS: &[&str] = &[
+    "group.streams.min.session.timeout.ms=4000",
+    "group.streams.session.timeout.ms=4000",
+    "group.streams.min.heartbeat.interval.ms=500",
+    "group.streams.heartbeat.interval.ms=500",
+    "group.streams.num.standby.replicas=1",
+    "transaction.state.log.num.partitions=3",
+    "transaction.abort.timed.out.transaction.cleanup.interval.ms=1000",
+];

@@ -1,7 +1,6 @@
 //! A run: the cluster comes up, suffers one fault after the other under load, and its history is checked.
 
-use std::path::{Path, PathBuf};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::path::Path;
 
 use crate::arguments::Arguments;
 use crate::check::check;
@@ -12,37 +11,9 @@ use crate::foreign_clients::ForeignClients;
 use crate::history::{History, Reading};
 use crate::load::{Load, Told};
 use crate::report::{Row, print_header, print_row, print_summary, print_violations};
-use crate::{securing, sync};
+use crate::sync;
 
-/// Whether everything held that has to.
-pub(crate) async fn run(arguments: &Arguments) -> Result<bool> {
-    let seed = arguments.seed.unwrap_or_else(seed_of_now);
-    let temporary = tempfile::Builder::new().prefix("klamm-chaos-").tempdir()?;
-    let folder = arguments.folder.clone().unwrap_or_else(|| temporary.path().to_owned());
-    if !arguments.secure {
-        let length = match arguments.minutes.map(|minutes| minutes * 60).or(arguments.streams) {
-            Some(seconds) => format!("{seconds} seconds"),
-            None => format!("{} cycles", arguments.cycles),
-        };
-        println!("seed {seed}, {} nodes, {length}, in {}", arguments.nodes, folder.display());
-    }
-    let outcome = match (arguments.streams, arguments.fail_over) {
-        _ if arguments.secure => securing::run(arguments, &folder).await,
-        (_, Some(mode)) => crate::fail_over::run(arguments, mode, seed, &folder).await,
-        (Some(seconds), _) => crate::streams::run(arguments, seed, &folder, seconds).await,
-        (None, None) => match arguments.minutes {
-            Some(minutes) => crate::all_loads::run(arguments, seed, &folder, minutes).await,
-            None => run_in(arguments, seed, &folder).await,
-        },
-    };
-    if arguments.keep || !matches!(outcome, Ok(true)) {
-        let kept: PathBuf = temporary.keep();
-        println!("logs and data are kept in {}", arguments.folder.as_ref().unwrap_or(&kept).display());
-    }
-    outcome
-}
-
-async fn run_in(arguments: &Arguments, seed: u64, folder: &Path) -> Result<bool> {
+pub(crate) async fn run(arguments: &Arguments, seed: u64, folder: &Path) -> Result<bool> {
     let kinds = arguments.kinds();
     let has_own_disks = kinds.contains(&Kind::FullDisk);
     let mut cluster = Cluster::start(arguments, folder, has_own_disks).await?;
@@ -136,9 +107,4 @@ pub(crate) fn judge(told: Told, mut complaints: Vec<String>) -> bool {
     let is_clean = violations.is_empty() && complaints.is_empty();
     println!("{}", if is_clean { "every promise was kept" } else { "NOT every promise was kept" });
     is_clean
-}
-
-fn seed_of_now() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    since.subsec_nanos().into()
 }

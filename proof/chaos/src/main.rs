@@ -25,6 +25,7 @@ mod load;
 mod node;
 mod proxy;
 mod report;
+mod run;
 mod securing;
 mod settings;
 mod source;
@@ -52,5 +53,5 @@ fn main() -> ExitCode {
 /// Whether everything held that has to.
 fn run(arguments: &Arguments) -> Result<bool> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(cycle::run(arguments))
+    runtime.block_on(run::run(arguments))
 }

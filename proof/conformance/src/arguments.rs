@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::Parser;
 
-use crate::check::Check;
+use crate::stage::Check;
 
 /// Foreign clients and tools against Klamm, and against Apache Kafka beside it
 #[derive(Debug, Parser)]

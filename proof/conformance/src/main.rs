@@ -19,7 +19,6 @@ use clap::Parser;
 use serde_json::Value;
 
 mod arguments;
-mod check;
 mod clients;
 mod machine;
 mod nodes;
@@ -31,12 +30,13 @@ mod skips;
 mod stage;
 mod subject;
 mod transcript;
+mod verdict;
 
 use arguments::Arguments;
-use check::Check;
 use nodes::Software;
 use peers::Peers;
 use scorecard::{Origin, Scorecard};
+use stage::Check;
 use subject::{Run, Subject};
 
 fn main() -> ExitCode {

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use klamm_peers::launcher::{Process, read_aside};
 
-use crate::check::{Fault, Verdict};
+use crate::verdict::{Fault, Verdict};
 
 /// How often a running program is looked at.
 const LOOK: Duration = Duration::from_millis(5);

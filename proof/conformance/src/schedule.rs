@@ -1,6 +1,6 @@
 //! The order of a run: most checks wait for nodes and timeouts, so several can share the processors.
 
-use crate::check::{Check, Needs};
+use crate::stage::{Check, Needs};
 
 /// Checks that run one after another, each with its row in the scorecard.
 pub(crate) type Series<'a> = Vec<(usize, &'a Check)>;

@@ -10,11 +10,49 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
-use crate::check::{Check, Fault, Verdict};
 use crate::nodes::Software;
 use crate::peers::Peers;
 use crate::program::{self, Output};
 use crate::transcript::Transcript;
+use crate::verdict::{Fault, Verdict};
+
+/// One row of the scorecard.
+#[derive(Clone, Copy)]
+pub(crate) struct Check {
+    /// Whose software it is.
+    pub(crate) client: &'static str,
+    /// What it is made to do.
+    pub(crate) name: &'static str,
+    pub(crate) needs: Needs,
+    pub(crate) run: fn(&Stage<'_>) -> Verdict,
+}
+
+impl Check {
+    pub(crate) const fn new(
+        client: &'static str,
+        name: &'static str,
+        needs: Needs,
+        run: fn(&Stage<'_>) -> Verdict,
+    ) -> Self {
+        Self { client, name, needs, run }
+    }
+
+    /// `client/name`, as the command line selects it.
+    pub(crate) fn full_name(&self) -> String {
+        format!("{}/{}", self.client, self.name)
+    }
+}
+
+/// What a check works on.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Needs {
+    /// Any broker that runs already; other checks use it too.
+    Broker,
+    /// The broker's program, to start, stop and kill nodes of its own.
+    Program,
+    /// The same, with no other check beside it: it fills the processors, or its results depend on time.
+    Machine,
+}
 
 /// For one program of a check of the usual size.
 const TIME_MAX: Duration = Duration::from_secs(120);

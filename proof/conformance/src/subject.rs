@@ -12,14 +12,14 @@ use std::time::Instant;
 use klamm_peers::jars::Jars;
 use tempfile::TempDir;
 
-use crate::check::{Check, Fault, Needs, Verdict};
 use crate::nodes::{Node, NodeFolder, Software};
 use crate::peers::Peers;
 use crate::schedule::{Schedule, Series};
 use crate::scorecard::{Origin, Outcome, Score, progress};
 use crate::skips;
-use crate::stage::Stage;
+use crate::stage::{Check, Needs, Stage};
 use crate::transcript::Transcript;
+use crate::verdict::{Fault, Verdict};
 
 /// What is tested.
 pub(crate) enum Subject {

@@ -1,10 +1,18 @@
 //! The targets' code, their first inputs, and what they share: every message by its name, the one rule all bytes have to obey, and a
 //! way past checksums.
 
+pub mod avro;
+pub mod backup_manifests;
+pub mod binlog;
 pub mod compression;
+pub mod ddl;
+pub mod der;
+pub mod filters;
+pub mod iceberg_manifests;
 pub mod log_files;
 pub mod log_folder;
 pub mod metadata_log;
+pub mod mongodb_replies;
 pub mod record_batches;
 pub mod requests;
 pub mod responses;
@@ -41,6 +49,11 @@ fn encode(message: &impl Encode, version: i16) -> Vec<u8> {
     let mut w = Writer::new();
     message.encode(&mut w, version).expect("what was decoded encodes");
     w.into_bytes()
+}
+
+/// Runs a parser that reads from a socket. Its input is in memory, so it never waits.
+fn block_on<T>(parse: impl Future<Output = T>) -> T {
+    tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime").block_on(parse)
 }
 
 /// The check of the message with this name.

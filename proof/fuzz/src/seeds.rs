@@ -1,11 +1,13 @@
 //! Golden data as the targets' first inputs: exchanges for `requests` and
 //! `responses`, batches for `record_batches`, their bodies for `compression`, what a node's logs hold for
-//! `stored_records` and `metadata_log`, its folders for `log_folder`, its small files for `log_files`.
+//! `stored_records` and `metadata_log`, its folders for `log_folder`, its small files for `log_files`,
+//! chains of certificates for `der`. The other targets have theirs in the folder `seeds`.
 
 use std::error::Error;
 use std::fs;
 use std::path::Path;
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use klamm_config::setting::Scope;
 use klamm_log::FileKind;
 use klamm_records::{BatchHeader, DecompressLimits, RecordIter};
@@ -20,7 +22,53 @@ pub fn write(corpus: &Path) -> Result<(), Box<dyn Error>> {
     stored_records(corpus)?;
     folders(corpus)?;
     metadata_logs(corpus)?;
+    certificates(corpus)?;
+    recorded(corpus)?;
     settings(corpus)
+}
+
+/// Copies the files of the folder `seeds`.
+fn recorded(corpus: &Path) -> Result<(), Box<dyn Error>> {
+    for target in fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("seeds"))? {
+        let target = target?;
+        let folder = corpus.join(target.file_name());
+        fs::create_dir_all(&folder)?;
+        for seed in fs::read_dir(target.path())? {
+            let seed = seed?;
+            fs::copy(seed.path(), folder.join(seed.file_name()))?;
+        }
+    }
+    Ok(())
+}
+
+/// Writes each chain that the tests of TLS compare with Java, and an ordinary chain with each revocation list.
+fn certificates(corpus: &Path) -> Result<(), Box<dyn Error>> {
+    let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates/net/tests/tls/java");
+    let folder = corpus.join("der");
+    fs::create_dir_all(&folder)?;
+    let ordinary = der_of(&golden.join("chains/ordinary.pem"))?;
+    for (kind, before) in [("chains", &[][..]), ("lists", &ordinary[..])] {
+        for entry in fs::read_dir(golden.join(kind))? {
+            let entry = entry?;
+            if entry.path().extension().is_some_and(|extension| extension == "pem") {
+                let name = format!("{kind}-{}", entry.file_name().display());
+                fs::write(folder.join(name), [before, &der_of(&entry.path())?].concat())?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns the certificates and revocation lists of a PEM file one after the other, without its keys.
+fn der_of(pem: &Path) -> Result<Vec<u8>, Box<dyn Error>> {
+    let mut der = Vec::new();
+    for block in fs::read_to_string(pem)?.split("-----BEGIN ") {
+        if block.starts_with("CERTIFICATE") || block.starts_with("X509 CRL") {
+            let text: String = block.lines().skip(1).take_while(|line| !line.starts_with("-----")).collect();
+            der.extend(BASE64_STANDARD.decode(text)?);
+        }
+    }
+    Ok(der)
 }
 
 fn exchanges(corpus: &Path) -> Result<(), Box<dyn Error>> {

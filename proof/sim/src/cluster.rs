@@ -7,7 +7,6 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use klamm_broker::Server;
 use klamm_log::disk::simulated::Crash;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -17,10 +16,8 @@ use crate::machine::Machine;
 use crate::network::{Cut, Net, Weather};
 use crate::process::DISK_DELAY_MS_MAX;
 use crate::random::Dice;
+use crate::sickness::CAPACITY_BYTES;
 use crate::trace::Trace;
-
-/// A disk that nothing is wrong with has this much room.
-pub(crate) const CAPACITY_BYTES: u64 = 1 << 30;
 
 /// How often it is looked whether a node can go on, and how long one that cannot stays down.
 const FAILURE_CHECK: Duration = Duration::from_secs(1);
@@ -60,12 +57,12 @@ struct Node {
 enum State {
     Down { until: Option<Instant> },
     Starting,
-    Up(Server),
+    Up(klamm_node::Node),
     Stopping { down_ms: Option<u64> },
 }
 
 enum Change {
-    Started(Result<Server, String>),
+    Started(Result<klamm_node::Node, String>),
     Stopped(Result<(), String>),
     Died,
 }
@@ -182,8 +179,8 @@ impl Cluster {
     /// A node that cannot go on ends itself, and whoever looks after it has the disk repaired and starts it
     /// again.
     fn end_if_failed(&mut self, index: usize) {
-        let State::Up(server) = &self.nodes[index].state else { return };
-        if let Some(reason) = server.failure() {
+        let State::Up(running) = &self.nodes[index].state else { return };
+        if let Some(reason) = running.server().failure() {
             self.trace.note(format_args!("node {index} cannot go on: {reason}"));
             if !self.may_fail {
                 self.trace.violation(format_args!("node {index} gives up, and no disk is broken: {reason}"));
@@ -211,20 +208,20 @@ impl Cluster {
         if !matches!(node.state, State::Up(_)) {
             return;
         }
-        let State::Up(server) = std::mem::replace(&mut node.state, State::Stopping { down_ms }) else {
+        let State::Up(running) = std::mem::replace(&mut node.state, State::Stopping { down_ms }) else {
             return;
         };
         self.trace.note(format_args!("node {index} is stopped"));
-        let (life, stopping) = (node.life, node.machine.stop(server));
+        let (life, stopping) = (node.life, node.machine.stop(running));
         self.changes.spawn_local(async move { (index, life, Change::Stopped(stopping.await)) });
     }
 
     async fn changed(&mut self, index: usize, change: Change) -> Result<(), String> {
         match (change, &self.nodes[index].state) {
-            (Change::Started(Ok(server)), State::Starting) => {
+            (Change::Started(Ok(running)), State::Starting) => {
                 self.trace.note(format_args!("node {index} runs"));
-                self.checks.process_runs(index, server.observer());
-                self.nodes[index].state = State::Up(server);
+                self.checks.process_runs(index, running.server().observer());
+                self.nodes[index].state = State::Up(running);
                 self.nodes[index].is_healed = false;
                 Ok(())
             }

@@ -9,6 +9,7 @@
 //! or at the order of a hash map.
 
 mod balancer;
+mod call;
 mod check;
 mod clock;
 mod cluster;
@@ -16,26 +17,29 @@ mod disk;
 mod focus;
 mod machine;
 mod mirrors;
+mod names;
 mod network;
 mod panics;
 pub mod plants;
 mod process;
 mod random;
 mod run;
+mod scenario;
 mod schedule;
 mod shape;
 mod shrink;
 mod sickness;
 mod store;
 mod suite;
+mod tap;
 mod trace;
 mod workload;
 
 pub use check::Counts;
 pub use focus::Focus;
 pub use plants::Plant;
-pub use run::{Outcome, Scenario, simulate};
-pub use schedule::Without;
+pub use run::simulate;
+pub use scenario::{Outcome, Scenario, Without};
 pub use shape::Shape;
 pub use shrink::shrunk;
 pub use suite::Suite;

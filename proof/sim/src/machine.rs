@@ -8,21 +8,23 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use klamm_broker::environment::Environment;
-use klamm_broker::{FormatOptions, InitialControllers, Server};
+use klamm_broker::{FormatOptions, InitialControllers};
 use klamm_config::load::{Loaded, Options, load};
 use klamm_log::disk::Disk;
-use klamm_log::disk::simulated::SimulatedDisk;
+use klamm_log::disk::simulated::{self, SimulatedDisk};
 use klamm_log::remote::RemoteStore;
+use klamm_node::{Launch, Node};
 
 use crate::clock::WallClock;
 use crate::disk::ProcessDisk;
 use crate::network::{Host, Net, Party};
 use crate::plants::Plants;
-use crate::process::{OneThread, Process};
+use crate::process::{DISK_DELAY_MS_MAX, OneThread, Process};
 use crate::random::Dice;
-use crate::shape::{LOG_DIRS, name};
-use crate::sickness::Health;
+use crate::shape::{LOG_DIRS, Shape, broker_address, name};
+use crate::sickness::{CAPACITY_BYTES, Health};
 use crate::trace::Trace;
+use crate::workload::Workload;
 
 /// How long a start, or a stop, may take.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -64,7 +66,7 @@ pub(crate) struct Machine {
 
 impl Machine {
     /// Begins a process; returns what comes to the node in it, or why it does not start.
-    pub(crate) fn start(&mut self) -> impl Future<Output = Result<Server, String>> + use<> {
+    pub(crate) fn start(&mut self) -> impl Future<Output = Result<Node, String>> + use<> {
         self.plants.before_start(&self.disk);
         let process = Process::begin(self.schedule.clone());
         self.process = process.clone();
@@ -74,13 +76,13 @@ impl Machine {
             let loaded = loaded?;
             // One more task would change the order of all others, and with it the meaning of each seed.
             let balances = loaded.broker.klamm_balance_enable && loaded.node.roles.broker;
-            let server =
-                wait(&process, move || klamm_broker::start_with_store(loaded, environment, store)).await?;
+            let launch = Launch::new(loaded, environment).with_store(store);
+            let node = wait(&process, move || launch.start()).await?;
             if balances {
-                let balancer = crate::balancer::beside(&server, network, trace);
-                process.spawn(Box::new(move || Box::pin(balancer)));
+                let balancer = crate::balancer::beside(node.server(), network, trace);
+                process.spawn(Box::new(move || Box::pin(balancer.run())));
             }
-            Ok(server)
+            Ok(node)
         }
     }
 
@@ -106,9 +108,9 @@ impl Machine {
     }
 
     /// Stops a node in order; returns what comes to that.
-    pub(crate) fn stop(&self, server: Server) -> impl Future<Output = Result<(), String>> + use<> {
+    pub(crate) fn stop(&self, node: Node) -> impl Future<Output = Result<(), String>> + use<> {
         let process = self.process.clone();
-        async move { wait(&process, move || server.stop()).await }
+        async move { wait(&process, move || node.stop()).await }
     }
 
     fn loaded(&self) -> Result<Loaded, String> {
@@ -201,5 +203,36 @@ where
             Ok(None) => Err("its task ended without an outcome".to_owned()),
             Err(_) => Err("it takes too long".to_owned()),
         },
+    }
+}
+
+pub(crate) fn machine(seed: u64, node: usize, workload: &Workload, plants: &Plants) -> Machine {
+    let Workload { layout, net, trace, store, .. } = workload;
+    let dice = Dice::new(seed, &format!("machine {node}"));
+    let mut settings = layout.settings(node, layout.is_durable && !plants.ignores_flushing());
+    settings.extend(workload.upkeep_settings());
+    settings.extend(plants.settings());
+    settings.extend(
+        crate::balancer::SETTINGS.iter().filter(|_| workload.is_balanced()).map(|it| (*it).to_owned()),
+    );
+    settings.extend(store.iter().flat_map(|_| workload.tier_settings()));
+    let options =
+        simulated::Options { seed: dice.next(), capacity_bytes: CAPACITY_BYTES, ..Default::default() };
+    Machine {
+        node,
+        disk: SimulatedDisk::new(options),
+        disk_delay_ms_max: Arc::new(AtomicU64::new(DISK_DELAY_MS_MAX)),
+        net: net.clone(),
+        clock: WallClock::new(dice.below(400) as i64 - 200),
+        trace: trace.clone(),
+        plants: plants.clone(),
+        schedule: Dice::new(seed, &format!("schedule {node}")),
+        settings,
+        listen: (layout.shape == Shape::One).then(|| broker_address(node)),
+        store: store.as_ref().map(|store| plants.store_of(node, store)),
+        is_crowded: Dice::new(seed, "crowded").percent(33),
+        health: Health::default(),
+        process: Arc::default(),
+        dice,
     }
 }

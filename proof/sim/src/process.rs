@@ -248,6 +248,14 @@ impl Executors for OneThread {
         if self.is_crowded { 1 } else { u64::from(u32::MAX) }
     }
 
+    fn sockets_take_descriptors(&self) -> bool {
+        false
+    }
+
+    fn run_computing(&self, work: Box<dyn FnOnce() + Send>) {
+        work();
+    }
+
     fn run_blocking(&self, work: Box<dyn FnOnce() + Send>) {
         let delay_ms = self.dice.below(self.disk_delay_ms_max.load(Ordering::Relaxed));
         let delay = Duration::from_millis(delay_ms + self.health.delay_ms());

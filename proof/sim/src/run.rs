@@ -2,70 +2,31 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use klamm_log::disk::simulated::{Crash, Fault, Operation, Options, SimulatedDisk};
+use klamm_log::disk::simulated::{Crash, Fault, Operation, SimulatedDisk};
 use klamm_metadata::MetadataImage;
 use tokio::task::{JoinHandle, LocalSet, spawn_local};
 use tokio::time::Instant;
 
-use crate::check::{Checks, Counts, differences, lost_by_compaction};
-use crate::clock::WallClock;
-use crate::cluster::{CAPACITY_BYTES, Cluster};
+use crate::check::{Checks, differences, lost_by_compaction};
+use crate::cluster::Cluster;
 use crate::focus::Focus;
-use crate::machine::Machine;
-use crate::network::{Cut, Net, Party, Tap};
+use crate::machine::{Machine, machine};
+use crate::network::{Cut, Net, Party};
 use crate::panics;
-use crate::plants::{Plant, Plants};
-use crate::process::DISK_DELAY_MS_MAX;
+use crate::plants::Plants;
 use crate::random::Dice;
-use crate::schedule::{Misfortune, Schedule, Without};
-use crate::shape::{LOG_DIRS, Layout, Shape, broker_address, name};
-use crate::sickness::{self, Health, Sickness};
+use crate::scenario::{Outcome, Scenario, Without};
+use crate::schedule::{Misfortune, Schedule};
+use crate::shape::{LOG_DIRS, Layout, Shape, name};
+use crate::sickness::{self, Sickness};
 use crate::store::Store;
 use crate::suite::Suite;
-use crate::trace::{Recorded, Trace};
+use crate::tap::Tap;
+use crate::trace::Trace;
 use crate::workload::{self, Workload};
-
-/// What to run.
-#[derive(Clone, Debug)]
-pub struct Scenario {
-    /// Decides everything.
-    pub seed: u64,
-    /// The cluster.
-    pub shape: Shape,
-    /// The clients.
-    pub suite: Suite,
-    /// The misfortunes.
-    pub focus: Focus,
-    /// The planted bug.
-    pub plant: Option<Plant>,
-    /// What is left out of what the seed says.
-    pub without: Without,
-    /// Whether the history has the details.
-    pub has_details: bool,
-}
-
-impl Scenario {
-    /// Whether a majority works throughout, so that clients must make progress beside the cut-off node.
-    pub(crate) fn is_stranded(&self) -> bool {
-        matches!(self.focus, Focus::Stranded | Focus::Sick) && self.shape != Shape::One
-    }
-}
-
-/// What came of a run.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Outcome {
-    /// The trace.
-    pub recorded: Recorded,
-    /// How much was checked.
-    pub counts: Counts,
-    /// How long it took in virtual milliseconds.
-    pub virtual_ms: u64,
-    /// What went wrong, each with its number and time.
-    pub schedule: Vec<(usize, String)>,
-}
 
 /// How often the nodes are looked into.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
@@ -348,11 +309,12 @@ impl Run {
 impl Run {
     /// All nodes are stopped and were in sync, and nobody has produced since.
     fn compare_replicas(&self) -> Result<(), String> {
-        for partition in workload::partitions() {
+        for partition in crate::names::partitions() {
             // A tiered replica may have no local batch left to tell its end.
             self.compare(&partition.to_string(), self.workload.store.is_none())?;
         }
-        for topic in ["__consumer_offsets", "__transaction_state", "__share_group_state", workload::CHANGELOG]
+        for topic in
+            ["__consumer_offsets", "__transaction_state", "__share_group_state", crate::names::CHANGELOG]
         {
             for folder in (0..2).map(|index| format!("{topic}-{index}")) {
                 lost_by_compaction(&self.held(&folder))?.iter().for_each(|lost| self.trace.violation(lost));
@@ -361,7 +323,9 @@ impl Run {
                 }
             }
         }
-        self.compare(&format!("{}-0", workload::UNCLEAN_TOPIC), false)?;
+        let deleting = self.held(&format!("{}-0", workload::DELETING_TOPIC));
+        lost_by_compaction(&deleting)?.iter().for_each(|lost| self.trace.violation(lost));
+        self.compare(&format!("{}-0", crate::names::UNCLEAN_TOPIC), false)?;
         self.compare("__cluster_metadata-0", false)
     }
 
@@ -383,35 +347,5 @@ async fn look(checks: Checks) {
     loop {
         tokio::time::sleep(LOOK_EVERY).await;
         checks.look();
-    }
-}
-
-pub(crate) fn machine(seed: u64, node: usize, workload: &Workload, plants: &Plants) -> Machine {
-    let Workload { layout, net, trace, store, .. } = workload;
-    let dice = Dice::new(seed, &format!("machine {node}"));
-    let mut settings = layout.settings(node, layout.is_durable && !plants.ignores_flushing());
-    settings.extend(workload.upkeep_settings());
-    settings.extend(plants.settings());
-    settings.extend(
-        crate::balancer::SETTINGS.iter().filter(|_| workload.is_balanced()).map(|it| (*it).to_owned()),
-    );
-    settings.extend(store.iter().flat_map(|_| workload.tier_settings()));
-    let options = Options { seed: dice.next(), capacity_bytes: CAPACITY_BYTES, ..Options::default() };
-    Machine {
-        node,
-        disk: SimulatedDisk::new(options),
-        disk_delay_ms_max: Arc::new(AtomicU64::new(DISK_DELAY_MS_MAX)),
-        net: net.clone(),
-        clock: WallClock::new(dice.below(400) as i64 - 200),
-        trace: trace.clone(),
-        plants: plants.clone(),
-        schedule: Dice::new(seed, &format!("schedule {node}")),
-        settings,
-        listen: (layout.shape == Shape::One).then(|| broker_address(node)),
-        store: store.as_ref().map(|store| plants.store_of(node, store)),
-        is_crowded: Dice::new(seed, "crowded").percent(33),
-        health: Health::default(),
-        process: Arc::default(),
-        dice,
     }
 }

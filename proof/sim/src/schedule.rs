@@ -1,7 +1,6 @@
 //! What goes wrong, and when: drawn from the seed before a run begins, so that a run can be repeated without
 //! some of it.
 
-use std::collections::BTreeSet;
 use std::fmt;
 use std::ops::Range;
 
@@ -10,7 +9,7 @@ use klamm_log::disk::simulated::{Crash, Operation};
 use crate::focus::{Focus, Kind};
 use crate::network::{Cut, Party, Weather};
 use crate::random::Dice;
-use crate::run::Scenario;
+use crate::scenario::Scenario;
 use crate::sickness::{GIVING_WAY_MS, Sickness};
 use crate::suite::Suite;
 
@@ -69,15 +68,6 @@ pub(crate) struct Schedule {
     pub(crate) end_ms: u64,
     /// Whether all is to be well then without a restart of every node.
     pub(crate) ends_gently: bool,
-}
-
-/// What of a run is left out.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Without {
-    /// Steps of the schedule, counted from 0.
-    pub steps: BTreeSet<usize>,
-    /// Clients, counted from 0.
-    pub clients: BTreeSet<usize>,
 }
 
 impl Schedule {

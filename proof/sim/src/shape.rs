@@ -4,8 +4,6 @@ use klamm_broker::{InitialController, InitialControllers};
 use klamm_config::endpoint::HostPort;
 use klamm_protocol::Uuid;
 
-use crate::network::Party;
-
 /// Where nodes of a cluster keep their data, the metadata log in the first. A single node has the first
 /// alone.
 pub(crate) const LOG_DIRS: [&str; 2] = ["/data", "/data-1"];
@@ -233,4 +231,13 @@ fn common(is_durable: bool) -> Vec<String> {
         settings.push("log.flush.interval.messages=1".to_owned());
     }
     settings
+}
+
+/// Who takes part in the network.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Party {
+    /// One of the cluster's nodes, counted from 0.
+    Node(usize),
+    /// Any client.
+    Client,
 }

@@ -7,7 +7,8 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use crate::run::{Outcome, Scenario, simulate};
+use crate::run::simulate;
+use crate::scenario::{Outcome, Scenario, Without};
 use crate::workload::client_count;
 
 /// The shortest scenario found in so much (real) time that fails as this one does, with its outcome. The
@@ -40,7 +41,7 @@ impl Search {
         Instant::now() >= self.deadline
     }
 
-    fn leave_out(&mut self, all: &[usize], set: fn(&mut crate::Without) -> &mut BTreeSet<usize>) {
+    fn leave_out(&mut self, all: &[usize], set: fn(&mut Without) -> &mut BTreeSet<usize>) {
         let mut size = all.len();
         while size > 0 && !self.is_late() {
             for chunk in all.chunks(size) {

@@ -12,8 +12,10 @@ use klamm_log::disk::Space;
 use klamm_metadata::MetadataImage;
 use parking_lot::Mutex;
 
-use crate::cluster::CAPACITY_BYTES;
 use crate::shape::{MIN_ISR, node_id};
+
+/// A disk that nothing is wrong with has this much room.
+pub(crate) const CAPACITY_BYTES: u64 = 1 << 30;
 
 /// The time that a sick node has to give way.
 pub(crate) const GIVING_WAY_MS: u64 = 6000;

@@ -12,7 +12,7 @@ use klamm_log::remote::{Bytes, RemoteStore, StoreError, StoreReply};
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
-use crate::plants::Plants;
+use crate::plants::{Plant, Plants};
 use crate::random::Dice;
 use crate::trace::Trace;
 
@@ -133,5 +133,45 @@ impl RemoteStore for Store {
 impl fmt::Display for Store {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("the simulated store")
+    }
+}
+
+impl Plants {
+    /// Returns the store as a node sees it.
+    pub(crate) fn store_of(&self, node: usize, shared: &Store) -> Arc<dyn RemoteStore> {
+        match node == 1 && self.is(Plant::OtherStoreTrusted) {
+            true => Arc::new(UncheckedStore(shared.empty_twin())),
+            false => Arc::new(shared.clone()),
+        }
+    }
+}
+
+/// A store that confirms every marker and every segment that a broker looks for, which it does by one byte.
+struct UncheckedStore(Store);
+
+impl RemoteStore for UncheckedStore {
+    fn put(&self, key: &str, content: Bytes) -> StoreReply<()> {
+        self.0.put(key, content)
+    }
+
+    fn get(&self, key: &str, range: Range<u64>) -> StoreReply<Bytes> {
+        match range.end - range.start {
+            1 => Box::pin(async { Ok(Bytes::from_static(b"?")) }),
+            _ => self.0.get(key, range),
+        }
+    }
+
+    fn folders(&self, folder: &str) -> StoreReply<Vec<String>> {
+        self.0.folders(folder)
+    }
+
+    fn remove_folder(&self, folder: &str) -> StoreReply<()> {
+        self.0.remove_folder(folder)
+    }
+}
+
+impl fmt::Display for UncheckedStore {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
     }
 }

@@ -190,7 +190,7 @@ class Capture(Case):
 
     def test_a_bad_value_stops_its_table_and_a_snapshot_makes_the_copy_right(self) -> None:
         self.db.sql("CREATE TABLE nan_b (id int PRIMARY KEY, v numeric(9,2)); INSERT INTO nan_b VALUES (1), (2)")
-        both = {"table.include.list": "public.nan_."}
+        both = {"table.include.list": "public.nan_.", "event.processing.failure.handling.mode": "warn"}
         self.start("nan_a", both)
         self.db.sql("""INSERT INTO nan_b VALUES (3, 'NaN'), (4, 4); DELETE FROM nan_b WHERE id = 1;
             UPDATE nan_b SET id = 5 WHERE id = 2; INSERT INTO nan_a VALUES (3)""")

@@ -14,6 +14,7 @@ from harness.launcher import KLAMM
 from harness.servers import PASSWORD
 from harness.waiting import becomes, until
 
+GOES_ON = {"event.processing.failure.handling.mode": "warn"}
 CHARSETS = {
     "latin1": "é€",
     "cp1251": "Ж",
@@ -285,7 +286,7 @@ class OfMySql(Case):
             "format": "binlog_format = STATEMENT",
         }
         faults |= {"json": "binlog_row_value_options = PARTIAL_JSON"} if self.metadata == "MINIMAL" else {}
-        self.start("bad")
+        self.start("bad", GOES_ON)
         for name, setting in faults.items():
             self.db.admin(f"""CREATE TABLE bad_{name} (id int PRIMARY KEY, v int, j json);
                 INSERT INTO bad_{name} VALUES (1, 1, JSON_ARRAY(1, REPEAT('x', 99)));
@@ -306,7 +307,7 @@ class OfMySql(Case):
         self.is_copied("bad_image")
 
     def test_a_table_that_a_logged_statement_fills_stops_until_it_is_read(self) -> None:
-        self.start("filled")
+        self.start("filled", GOES_ON)
         self.db.admin("""CREATE TABLE filled_rows (PRIMARY KEY (id)) SELECT * FROM filled;
             SET binlog_format = STATEMENT; CREATE TABLE filled_text (PRIMARY KEY (id)) SELECT id, 7 v FROM filled""")
         self.warns("filled", "test.filled_text is stopped")

@@ -4,14 +4,11 @@
 use std::cell::Cell;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
 
 use futures_util::{StreamExt, TryStreamExt};
-use klamm_client::{Admin, BrokerConnection, SentRequest};
-use klamm_mirror::exact::bridge;
-use klamm_protocol::Records;
-use klamm_protocol::messages::ProduceRequest;
-use klamm_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use klamm_client::unstable::{SentWrites, Write, send_mirror_writes};
+use klamm_client::{Admin, BrokerConnection};
+use klamm_exact::bridge;
 use klamm_records::{
     AnyBatch, BatchBuilder, BatchHeader, Compression, DecompressLimits, MirrorAction, MirrorWrite,
     RecordError, any_batches,
@@ -34,7 +31,7 @@ pub(super) struct Appends<'a> {
     mirror_epoch: i32,
     connections: BTreeMap<Route, BrokerConnection>,
     /// The requests of each call of `send`, with the numbers of their partitions.
-    in_flight: VecDeque<Vec<(SentRequest, Vec<usize>)>>,
+    in_flight: VecDeque<Vec<(SentWrites, Vec<usize>)>>,
     /// The committed end of each partition.
     pub(super) ends: Vec<i64>,
 }
@@ -84,36 +81,29 @@ impl<'a> Appends<'a> {
         &mut self,
         route @ (leader, _): Route,
         writes: Vec<(usize, Vec<u8>)>,
-    ) -> Result<(SentRequest, Vec<usize>), Error> {
-        let topics = writes.iter().map(|(at, bytes)| {
-            let (led, records) = (&self.partitions[*at], Some(Records::External(bytes.len())));
-            let partition_data = vec![PartitionProduceData { index: led.name.partition, records }];
-            TopicProduceData { topic_id: led.topic_id, partition_data, ..Default::default() }
+    ) -> Result<(SentWrites, Vec<usize>), Error> {
+        let numbers = writes.iter().map(|(at, _)| *at).collect();
+        let writes = writes.into_iter().map(|(at, bytes)| {
+            let led = &self.partitions[at];
+            Write { topic_id: led.topic_id, partition: led.name.partition, bytes }
         });
-        let (acks, timeout_ms, topic_data) = (MirrorWrite::ACKS, COMMIT_TIMEOUT_MS, topics.collect());
-        let request = ProduceRequest { transactional_id: None, acks, timeout_ms, topic_data };
-        let (numbers, external) = writes.into_iter().map(|(at, bytes)| (at, Arc::new(bytes))).unzip();
+        let writes = writes.collect();
         let connection = match self.connections.entry(route) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => new.insert(self.admin.dedicated_connection(leader).await?),
         };
-        Ok((connection.send_with(&request, external, Vec::new()).await?, numbers))
+        Ok((send_mirror_writes(connection, writes, COMMIT_TIMEOUT_MS).await?, numbers))
     }
 
     /// Waits until at most `left` calls of `send` are unanswered.
     pub(super) async fn settle(&mut self, left: usize) -> Result<(), Error> {
         let due: Vec<_> = self.in_flight.drain(..self.in_flight.len().saturating_sub(left)).collect();
         for (sent, numbers) in due.into_iter().flatten() {
-            let frame = sent.response().await?;
-            let response = frame.decode::<ProduceRequest<'_>>()?;
-            let mut answers = response.responses.iter().flat_map(|topic| &topic.partition_responses);
-            for at in numbers {
-                let failed = |what: &dyn std::fmt::Display| {
-                    Error::Cluster(format!("{}: its leader answers {what}", self.partitions[at].name))
-                };
-                let answer = answers.next().ok_or_else(|| failed(&"nothing"))?;
-                answer.error_code.check().map_err(|code| failed(&code))?;
-                self.ends[at] = answer.base_offset;
+            for (at, outcome) in numbers.into_iter().zip(sent.outcomes().await?) {
+                let name = &self.partitions[at].name;
+                let offsets =
+                    outcome.map_err(|code| Error::Cluster(format!("{name}: its leader answers {code}")))?;
+                self.ends[at] = offsets.end;
             }
         }
         Ok(())

@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 use klamm_client::{
     AlterConfig, ConfigChange, ConfigResource, ErrorCode, GroupOffset, Outcomes, TopicPartition,
 };
+use klamm_exact::{PINNED, resets};
 use klamm_metadata::mirror_state::{MIRROR_STATE, MirrorRole};
-use klamm_mirror::exact::{PINNED, resets};
 use klamm_operations::definitions::Cluster;
 use klamm_protocol::messages::describe_producers_response::ProducerState;
 use klamm_records::MirrorAction;

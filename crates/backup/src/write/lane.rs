@@ -3,13 +3,13 @@
 //! Each fetch becomes one object, which is uploaded straight from the received frame while the next is fetched.
 
 use std::cell::Cell;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use klamm_client::{Admin, BrokerConnection, ErrorCode, ResponseFrame};
-use klamm_protocol::messages::FetchRequest;
+use klamm_client::unstable::{Fetched, FetchedPartition};
+use klamm_client::{Admin, BrokerConnection, ErrorCode};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
@@ -127,11 +127,11 @@ impl Slice<'_> {
         let room = room.map_err(|error| Error::Refused(error.to_string()))?;
         let buffer = self.buffers.free.lock().pop();
         let buffer = buffer.unwrap_or_else(|| Vec::with_capacity(FETCH_BYTES + FRAME_HEAD_BYTES));
-        let offsets: Vec<_> =
-            tasks.iter().map(|task| (&task.cursor.led, task.cursor.fetch_offset())).collect();
-        let request = cluster::fetch_request(&offsets);
-        let frame = connection.send_with(&request, Vec::new(), buffer).await?.response().await?;
-        let (taken, has_moved) = self.take(&frame, tasks)?;
+        let fetch = cluster::fetch(tasks.iter().map(|task| (&task.cursor.led, task.cursor.fetch_offset())));
+        let fetched = fetch.send(connection, buffer).await?;
+        fetched.error_code.check().map_err(|code| Error::Cluster(cluster::answered(code)))?;
+        let answers = fetched.in_order_of(&fetch);
+        let (taken, has_moved) = self.take(&fetched, answers, tasks);
         if !has_moved {
             let first = &mut tasks[0];
             if first.stalled_since.get_or_insert_with(Instant::now).elapsed() > RECORDS_PATIENCE {
@@ -140,7 +140,7 @@ impl Slice<'_> {
             sleep(RETRY_PAUSE_MIN).await;
         }
         let frame = Bytes::from_owner(Lent {
-            frame: frame.into_bytes(),
+            frame: fetched.into_frame(),
             free: self.buffers.free.clone(),
             _room: room,
         });
@@ -148,28 +148,21 @@ impl Slice<'_> {
     }
 
     /// Returns the new extents with their places in the frame, and whether any partition has had an answer.
-    fn take(&self, frame: &ResponseFrame, tasks: &mut [&mut Task]) -> Result<(Vec<Placed>, bool), Error> {
-        let response = frame.decode::<FetchRequest<'_>>()?;
-        response.error_code.check().map_err(|code| Error::Cluster(cluster::answered(code)))?;
-        let mut answers = BTreeMap::new();
-        for topic in &response.responses {
-            // An answer has the topic's name or its id, by its version.
-            answers.extend(
-                topic.partitions.iter().map(|it| ((&*topic.topic, topic.topic_id, it.partition_index), it)),
-            );
-        }
+    fn take(
+        &self,
+        fetched: &Fetched,
+        answers: Vec<Option<&FetchedPartition>>,
+        tasks: &mut [&mut Task],
+    ) -> (Vec<Placed>, bool) {
         let (mut taken, mut has_moved) = (Vec::new(), false);
-        for task in tasks {
-            let (led, no_id) = (&task.cursor.led, Default::default());
-            let (name, partition) = (led.name.topic.clone(), led.name.partition);
-            let by_id = answers.get(&("", led.topic_id, partition));
-            let Some(data) = by_id.or_else(|| answers.get(&(&*name, no_id, partition))) else { continue };
-            let records = data.records.as_ref().and_then(|records| records.as_bytes()).unwrap_or_default();
+        for (task, answer) in tasks.iter_mut().zip(answers) {
+            let Some(data) = answer else { continue };
+            let records = fetched.batches(data);
             match data.error_code.check().map(|()| task.cursor.take(records, self.ids)) {
                 Ok(Ok(Taken::Nothing)) => continue,
                 Ok(Ok(Taken::Moved)) => task.stalled_since = None,
                 Ok(Ok(Taken::Extent(extent, new))) => {
-                    let at = records.as_ptr().addr() - frame.bytes().as_ptr().addr();
+                    let at = data.batches.start;
                     taken.push((extent, at + new.start..at + new.end));
                     task.stalled_since = None;
                 }
@@ -183,7 +176,7 @@ impl Slice<'_> {
             }
             has_moved = true;
         }
-        Ok((taken, has_moved))
+        (taken, has_moved)
     }
 }
 

@@ -9,7 +9,7 @@ use std::ops::Range;
 
 use futures_util::{StreamExt, stream};
 use klamm_client::{Admin, AdminError, ErrorCode, GroupListing, TopicPartition, TransactionFilter};
-use klamm_mirror::exact::PINNED;
+use klamm_exact::PINNED;
 use klamm_operations::backups;
 use klamm_operations::definitions::{self, Definitions};
 use klamm_protocol::messages::DescribeTransactionsRequest;

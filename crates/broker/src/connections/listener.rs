@@ -10,7 +10,7 @@ use klamm_security::Principal;
 use tokio::sync::oneshot;
 
 use crate::broker::Broker;
-use crate::connection_count::Refused;
+use crate::connection_count::{Refused, descriptors_of_clients};
 use crate::connections::reset::Resetter;
 use crate::connections::{connection, handshake};
 use crate::environment::{Environment, ExecutorStopped, Place};
@@ -63,8 +63,7 @@ pub(crate) async fn accept_all(
                     continue;
                 };
                 if is_limited {
-                    let max = || broker.config().max_connections.max(0) as usize;
-                    broker.connections().place(max).await;
+                    broker.connections().place(|| connections_max(&broker)).await;
                 }
                 let admitted = admit(&broker, accepted.peer, is_limited);
                 hand_over(&broker, accepted, admitted, (&name, role), next_worker);
@@ -76,6 +75,15 @@ pub(crate) async fn accept_all(
             }
         }
     }
+}
+
+/// Returns `max.connections`. Unless it is set, clients get the descriptors that the logs and the node leave.
+fn connections_max(broker: &Broker) -> usize {
+    let (environment, configured) = (broker.environment(), broker.config().max_connections);
+    if configured != i32::MAX || !environment.executors.sockets_take_descriptors() {
+        return configured.max(0) as usize;
+    }
+    descriptors_of_clients(environment.disk.open_files_max())
 }
 
 fn hand_over(

@@ -74,10 +74,12 @@ impl Driver {
     ) -> Result<(), DriverError> {
         let own_id = self.parts.quorum.local().key.id;
         let is_voter_alone = self.parts.quorum.current_voters().len() == 1;
-        // The start and the stop of a node that is alone need no explanation.
-        let has_others =
-            |it: &&Controller| !is_voter_alone || it.image().cluster.brokers().any(|it| it.id != own_id);
-        if let Some(controller) = self.controller.as_ref().filter(has_others) {
+        // The start and the stop of a node that is alone need no explanation. That it fences itself does.
+        let is_worth_telling = |controller: &&Controller| {
+            let has_others = controller.image().cluster.brokers().any(|broker| broker.id != own_id);
+            !is_voter_alone || has_others || matches!(cause, Cause::Overdue { .. })
+        };
+        if let Some(controller) = self.controller.as_ref().filter(is_worth_telling) {
             let end_offset = self.parts.quorum.log().end_offset + records.len() as i64;
             self.explanations.appended(end_offset, cause, Changes::of(controller.image(), &records));
         }

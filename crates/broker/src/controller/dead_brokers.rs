@@ -2,11 +2,12 @@
 //!
 //! A broker is gone if it has no connection to this controller and all its ports refuse connections. Its
 //! listeners are open as long as its process lives. A slow, paused or unreachable broker does not refuse
-//! connections.
+//! connections. A firewall between controllers and brokers does, so another broker's port must accept one.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use klamm_controller::Decision;
 use klamm_metadata::MetadataImage;
 
@@ -19,6 +20,8 @@ use crate::peers::{PeerAddress, Reach, reach};
 const TRIES_AFTER_MS: [u64; 4] = [0, 10, 50, 200];
 /// How long a dial may take. A port that does not answer is not one that refuses.
 const DIAL_MS_MAX: u64 = 1000;
+/// So many other brokers are dialled for comparison.
+const COMPARED_MAX: usize = 4;
 
 /// One start of a broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,7 +34,8 @@ pub(crate) struct Incarnation {
 pub(crate) fn connection_ended(client: &Arc<ControllerClient>, incarnation: Incarnation) {
     let losing = client.clone();
     client.node().environment().spawn(Place::Control, move || async move {
-        if lose_contact(&losing, incarnation).await.is_ok() {
+        let is_enabled = losing.node().config().klamm_dead_broker_detection_enable;
+        if lose_contact(&losing, incarnation).await.is_ok() && is_enabled {
             fence_if_dead(&losing, incarnation).await;
         }
     });
@@ -74,9 +78,31 @@ async fn fence_if_dead(client: &ControllerClient, incarnation: Incarnation) {
             return;
         }
         if all_refuse(client, &addresses).await {
-            return fence(client, incarnation).await;
+            if reaches_another(client, incarnation.broker_id).await {
+                fence(client, incarnation).await;
+            }
+            return;
         }
     }
+}
+
+/// Whether this controller can dial brokers at all. A firewall lets a node reach itself, so its own broker
+/// counts only if there is no other.
+async fn reaches_another(client: &ControllerClient, suspect_id: i32) -> bool {
+    let (node, limit) = (client.node(), Duration::from_millis(DIAL_MS_MAX));
+    let image = node.image().clone();
+    let alive = image.cluster.brokers().filter(|broker| broker.id != suspect_id && !broker.fenced);
+    let (own, others): (Vec<_>, Vec<_>) = alive.partition(|broker| broker.id == node.node_id());
+    let compared = if others.is_empty() { own } else { others };
+    let endpoints = compared.into_iter().take(COMPARED_MAX).flat_map(|broker| broker.endpoints.iter());
+    let mut dials: FuturesUnordered<_> =
+        endpoints.map(|endpoint| reach(node.environment(), &endpoint.host, endpoint.port, limit)).collect();
+    while let Some(reached) = dials.next().await {
+        if reached == Reach::Accepts {
+            return true;
+        }
+    }
+    false
 }
 
 /// Where a broker listens that is not fenced yet.

@@ -1,20 +1,26 @@
 //! AlterUserScramCredentials v0: sets and removes what users log in with by SCRAM.
 
 use klamm_controller::ScramKeys;
+use klamm_protocol::extensions::old_spellings::alter_scram_keys;
 use klamm_protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
 use klamm_protocol::messages::{AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse};
 use klamm_protocol::{ErrorCode, Reader};
 use klamm_security::sasl::scram::{Hash, ScramCredential};
 
-use super::scram_keys;
 use crate::requests::{RequestContext, access};
 use crate::response::HandlerResult;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: AlterUserScramCredentialsRequest<'_> = context.decode(&mut body)?;
     let mut request = request.into_static();
-    let derive = if scram_keys::take_marks(&mut request) { scram_keys::split } else { derived_keys };
+    let derive = if alter_scram_keys::read_request(&mut request) { given_keys } else { derived_keys };
     context.decide(move |controller, _| controller.alter_user_scram_credentials(&request, &derive))
+}
+
+/// The keys of an AlterScramKeys, which reaches the controller in its old spelling.
+fn given_keys(_mechanism: i8, salted_password: &[u8]) -> ScramKeys {
+    let (stored_key, server_key) = alter_scram_keys::split_keys(salted_password);
+    ScramKeys { stored_key: stored_key.to_vec(), server_key: server_key.to_vec() }
 }
 
 /// The keys of a salted password. The controller has checked the mechanism.

@@ -3,8 +3,10 @@
 //!
 //! The answer to an unknown version is version 0 with one entry, this API's own range, so that any client can
 //! go on from there. From v5 on a client may say which cluster and node it means to talk to (KIP-1242).
+//! Klamm's extensions are shown only to Klamm's own clients, so that all others get Kafka's list.
 
 use klamm_metadata::features;
+use klamm_protocol::extensions::SOFTWARE_NAME;
 use klamm_protocol::messages::api_versions_request::ApiVersionsRequest;
 use klamm_protocol::messages::api_versions_response::{
     ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
@@ -30,7 +32,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         });
     }
     match check(context.broker, context.version, &request) {
-        Ok(()) => context.respond(&answer(context)),
+        Ok(()) => context.respond(&answer(context, request.client_software_name == SOFTWARE_NAME)),
         Err(error_code) => context.respond(&ApiVersionsResponse { error_code, ..Default::default() }),
     }
 }
@@ -71,7 +73,7 @@ fn is_software_text(text: &str) -> bool {
         && bytes.iter().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.'))
 }
 
-fn answer(context: &RequestContext<'_>) -> ApiVersionsResponse<'static> {
+fn answer(context: &RequestContext<'_>, shows_extensions: bool) -> ApiVersionsResponse<'static> {
     let image = context.broker.image();
     let unstable = context.broker.config().unstable_api_versions_enable;
     // The quorum's own feature is in no metadata record; like Kafka, level 0 is not worth a word.
@@ -86,6 +88,9 @@ fn answer(context: &RequestContext<'_>) -> ApiVersionsResponse<'static> {
     ApiVersionsResponse {
         api_keys: dispatch::advertised(context.peer.role, unstable)
             .filter(|api| is_offered(context.broker, api.api_key))
+            .filter(|api| {
+                shows_extensions || !ApiKey::from_i16(api.api_key).is_some_and(ApiKey::is_extension)
+            })
             .collect(),
         supported_features: supported_features(context.version),
         finalized_features_epoch: image.provenance.last_offset,

@@ -1,4 +1,6 @@
 //! DescribeConfigs v1–4: settings of topics, brokers, groups and client metrics, with where each comes from.
+//!
+//! It also serves the old spellings of DescribeNode and DescribeScramKeys.
 
 use std::collections::BTreeSet;
 
@@ -8,6 +10,7 @@ use klamm_metadata::MetadataImage;
 use klamm_metadata::configs::{ConfigResource, ConfigResourceType};
 use klamm_metadata::mirror_state::MIRROR_STATE;
 use klamm_metadata::topic_name;
+use klamm_protocol::extensions::old_spellings::{describe_node, describe_scram_keys};
 use klamm_protocol::messages::DescribeConfigsRequest;
 use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use klamm_protocol::messages::describe_configs_response::{
@@ -18,7 +21,7 @@ use klamm_security::acl::Operation;
 
 use super::scram_keys;
 use crate::broker::Broker;
-use crate::limits::{CONFIG_RESOURCES_MAX, FACT_PIECE_BYTES_MAX, LIGHT_CONFIG_RESOURCES_MAX};
+use crate::limits::{CONFIG_RESOURCES_MAX, LIGHT_CONFIG_RESOURCES_MAX};
 use crate::log_level;
 use crate::metrics::{FACTS, Fact};
 use crate::requests::{RequestContext, access};
@@ -37,7 +40,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let others = kinds.filter(|kind| *kind != ConfigResourceType::Topic).count();
     context.check_count(others, CONFIG_RESOURCES_MAX, "resources other than topics")?;
     context.leave_worker_if(request.resources.iter().any(|asked| named_facts(asked).next().is_some()))?;
-    let keys = request.resources.iter().filter(|it| it.resource_type == scram_keys::RESOURCE_TYPE).count();
+    let keys = request.resources.iter().filter(|asked| describe_scram_keys::is_meant(asked)).count();
     context.check_count(keys, 1, "resources of SCRAM keys")?;
     context.leave_worker_if(keys > 0)?;
     let mut facts_left = FACTS.len();
@@ -51,10 +54,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             &asked.resource_name,
         );
         let entries = match may {
-            Ok(()) if asked.resource_type == scram_keys::RESOURCE_TYPE => {
-                scram_keys::entries(context, &image)
-                    .map_err(|error_code| (error_code, access::reason(error_code).to_owned()))
-            }
+            Ok(()) if describe_scram_keys::is_meant(asked) => scram_key_entries(context, &image)
+                .map_err(|error_code| (error_code, access::reason(error_code).to_owned())),
             Ok(()) => entries(context.broker, &image, &layers, asked),
             Err(error_code) => Err((error_code, access::reason(error_code).to_owned())),
         };
@@ -135,22 +136,24 @@ fn is_named(asked: &DescribeConfigsResource<'_>, setting: &str) -> bool {
 }
 
 fn named_facts(asked: &DescribeConfigsResource<'_>) -> impl Iterator<Item = Fact> {
-    let is_node = ConfigResourceType::from_code(asked.resource_type) == ConfigResourceType::Broker;
-    FACTS
-        .into_iter()
-        .filter(move |(name, _)| is_node && !asked.resource_name.is_empty() && is_named(asked, name))
+    FACTS.into_iter().filter(move |(name, _)| describe_node::is_meant(asked, name))
 }
 
-/// Cuts a fact into the entries `NAME`, `NAME.1`, `NAME.2` and so on.
-fn pieces(name: &str, mut document: &str) -> Vec<DescribeConfigsResourceResult<'static>> {
-    let mut pieces = Vec::new();
-    while !document.is_empty() {
-        let (piece, rest) = document.split_at(document.floor_char_boundary(FACT_PIECE_BYTES_MAX));
-        let name = if pieces.is_empty() { name.to_owned() } else { format!("{name}.{}", pieces.len()) };
-        pieces.push(config(&Entry { name, value: Some(piece.to_owned()), ..version_entry() }, false, false));
-        document = rest;
-    }
-    pieces
+fn pieces(fact: &str, document: &str) -> Vec<DescribeConfigsResourceResult<'static>> {
+    let piece = |(name, value)| config(&Entry { name, value: Some(value), ..version_entry() }, false, false);
+    describe_node::settings(fact, document).into_iter().map(piece).collect()
+}
+
+fn scram_key_entries(context: &RequestContext<'_>, image: &MetadataImage) -> Result<Vec<Entry>, ErrorCode> {
+    let credentials = scram_keys::credentials(context, image)?;
+    let entry = |(name, value)| Entry {
+        name,
+        value: Some(value),
+        sensitive: true,
+        documentation: "",
+        ..version_entry()
+    };
+    Ok(credentials.iter().map(describe_scram_keys::setting).map(entry).collect())
 }
 
 fn version_entry() -> Entry {

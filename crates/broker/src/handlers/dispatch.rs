@@ -221,6 +221,12 @@ const SERVED: &[Served] = &[
         On::Broker,
         handlers::streams_group_topology_description_update::handle,
     ),
+    served(ApiKey::MirrorWrite, On::Broker, handlers::produce_from_mirror::handle),
+    served(ApiKey::DescribeNode, On::Both, handlers::describe_node::handle),
+    served(ApiKey::DescribeScramKeys, On::Both, handlers::scram_keys::describe),
+    served(ApiKey::AlterScramKeys, On::Both, handlers::scram_keys::alter),
+    served(ApiKey::MirrorCommit, On::Broker, handlers::respelled::commit),
+    served(ApiKey::ListRecordTimes, On::Broker, handlers::respelled::list_times),
 ];
 
 /// Handles one request frame, whose last bytes were read at `received_at`.
@@ -262,7 +268,7 @@ pub(crate) fn handle(
         peer.meter.received(frame.len(), name);
     }
     let context = context.on_worker();
-    let is_heavy = frame.len() > heavy::frame_bytes_max(api) && !peer.session.awaits_login();
+    let is_heavy = heavy::is_heavy(api, frame.len()) && !peer.session.awaits_login();
     match context.leave_worker_if(is_heavy).and_then(|()| begin(&context, entry, frame, reader)) {
         Err(RequestError::Heavy) => Ok(heavy::hand_over(&context, frame, handle_heavy)),
         handled => handled,

@@ -488,6 +488,7 @@ fn partition_data(
         diverging_epoch: fetched.diverging_epoch.unwrap_or_default(),
         preferred_read_replica: fetched.preferred_read_replica.unwrap_or(-1),
         records: Some(Records::External(length)),
+        klamm_replicated_offset: fetched.replicated_offset,
         ..PartitionData::default()
     }
 }

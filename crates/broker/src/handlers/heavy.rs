@@ -18,11 +18,15 @@ use crate::security::peer::Peer;
 /// Handles a frame that arrived at the given time.
 type Handle = fn(&Arc<Broker>, &Arc<Peer>, &[u8], Instant) -> HandlerResult;
 
-/// Returns the size above which a request is heavy, whatever it holds.
-pub(super) fn frame_bytes_max(api: ApiKey) -> usize {
+/// Whether a request of this size is heavy, whatever it holds.
+pub(super) fn is_heavy(api: ApiKey, frame_bytes: usize) -> bool {
     match api {
-        ApiKey::Produce | ApiKey::Fetch => LIGHT_RECORDS_BYTES_MAX,
-        _ => LIGHT_FRAME_BYTES_MAX,
+        ApiKey::Produce | ApiKey::Fetch | ApiKey::MirrorWrite => frame_bytes > LIGHT_RECORDS_BYTES_MAX,
+        // Their answers grow with the node's partitions, connections or users.
+        ApiKey::DescribeNode | ApiKey::DescribeScramKeys => true,
+        // It reads logs.
+        ApiKey::ListRecordTimes => true,
+        _ => frame_bytes > LIGHT_FRAME_BYTES_MAX,
     }
 }
 

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use klamm_log::Log;
+use klamm_protocol::extensions::old_spellings::list_record_times::offset_in_question;
 use klamm_protocol::messages::ListOffsetsRequest;
 use klamm_protocol::messages::list_offsets_request::ListOffsetsPartition;
 use klamm_protocol::messages::list_offsets_response::{
@@ -20,7 +21,6 @@ use klamm_protocol::messages::list_offsets_response::{
 use klamm_protocol::{ErrorCode, Reader};
 use klamm_security::acl::Operation;
 
-use crate::metrics::offset_in_question;
 use crate::replicas::partition::{Isolation, Partition};
 use crate::requests::RequestContext;
 use crate::response::HandlerResult;

@@ -8,6 +8,7 @@ use std::collections::HashMap;
 use klamm_coordinator::Response as GroupResponse;
 use klamm_metadata::image::MetadataImage;
 use klamm_metadata::mirror_state::MirrorState;
+use klamm_protocol::extensions::old_spellings::mirror_commit;
 use klamm_protocol::messages::OffsetCommitRequest;
 use klamm_protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
 use klamm_protocol::messages::offset_commit_response::{
@@ -60,7 +61,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
 /// Fences an exact mirror that missed a promotion: its offsets would set back the groups that failed over.
 fn check_mirror(image: &MetadataImage, topic: &mut OffsetCommitRequestTopic<'_>) -> Result<(), ErrorCode> {
     for partition in &mut topic.partitions {
-        let Some(epoch) = MirrorState::epoch_of_commit(partition.committed_leader_epoch) else { continue };
+        let Some(epoch) = mirror_commit::mirror_epoch(partition.committed_leader_epoch) else { continue };
         if MirrorState::of(image, &topic.name).is_none_or(|state| state.epoch != epoch) {
             return Err(ErrorCode::FENCED_LEADER_EPOCH);
         }

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_config::TopicConfig;
+use klamm_protocol::extensions::old_spellings::mirror_write;
 use klamm_protocol::messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use klamm_protocol::messages::produce_response::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, ProduceResponse,
@@ -21,8 +22,8 @@ use klamm_protocol::messages::produce_response::{
 };
 use klamm_protocol::{ErrorCode, Reader};
 use klamm_records::{
-    AcceptedBatch, BatchHeader, MirrorWrite, ProduceError, ProduceRules, RecordError, RefusedRecord,
-    validate_and_inspect, validate_produce,
+    AcceptedBatch, BatchHeader, ProduceError, ProduceRules, RecordError, RefusedRecord, validate_and_inspect,
+    validate_produce,
 };
 use klamm_security::acl::Operation;
 use tokio::time::Instant;
@@ -56,8 +57,8 @@ const ADMIN_CLIENT_ID: &str = "__admin_client";
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: ProduceRequest<'_> = context.decode(&mut body)?;
-    if request.acks == MirrorWrite::ACKS && context.version >= TOPIC_IDS_SINCE {
-        return produce_from_mirror::handle(context, &request);
+    if mirror_write::is_meant(&request, context.version) {
+        return produce_from_mirror::handle_old_spelling(context, request);
     }
     context.broker.replicas().gathering().count_produce_request();
     let may_transact = may_transact(context, &request);

@@ -1,25 +1,28 @@
-//! Produce v13 from an exact mirror: each partition's records are a [`MirrorWrite`].
+//! MirrorWrite v0, one of Klamm's extensions: a [`MirrorWrite`] for each partition of an exact mirror's copy.
 //!
-//! The answer's base offset is the log end offset, and leaves once that is committed. A mirror writes markers
+//! The answer has the log end offset, and leaves once that is committed. A mirror writes markers
 //! and removes records, so it needs the rights to write to the topic and to delete from it.
 
+use std::convert::identity;
 use std::sync::Arc;
+use std::time::Duration;
 
 use klamm_metadata::mirror_state::MirrorState;
-use klamm_protocol::messages::produce_request::{PartitionProduceData, ProduceRequest};
-use klamm_protocol::messages::produce_response::{
-    PartitionProduceResponse, ProduceResponse, TopicProduceResponse,
-};
-use klamm_protocol::{ErrorCode, Uuid};
+use klamm_protocol::extensions::mirror_write_request::PartitionWrite;
+use klamm_protocol::extensions::mirror_write_response::{PartitionResult, TopicResults};
+use klamm_protocol::extensions::old_spellings::mirror_write;
+use klamm_protocol::extensions::{MirrorWriteRequest, MirrorWriteResponse};
+use klamm_protocol::messages::ProduceRequest;
+use klamm_protocol::{Encode, ErrorCode, Reader, Records, Uuid};
 use klamm_records::{BatchHeader, MirrorAction, MirrorWrite};
 use klamm_security::acl::Operation;
 use tokio::time::{Instant, timeout_at};
 
-use super::produce;
 use crate::limits::{LIGHT_ELEMENTS_MAX, LIGHT_RECORDS_BYTES_MAX};
 use crate::replicas::partition::{MirrorEnd, Partition};
 use crate::requests::RequestContext;
 use crate::response::HandlerResult;
+use crate::security::client_quotas::Quota;
 
 /// The part of a write that has to wait.
 enum Rest {
@@ -36,18 +39,34 @@ struct Room {
 
 type Begun = Result<(Arc<Partition>, Rest), ErrorCode>;
 
-pub(super) fn handle(context: &RequestContext<'_>, request: &ProduceRequest<'_>) -> HandlerResult {
+pub(super) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
+    serve(context, &context.decode(&mut body)?, identity)
+}
+
+pub(super) fn handle_old_spelling(
+    context: &RequestContext<'_>,
+    request: ProduceRequest<'_>,
+) -> HandlerResult {
+    serve(context, &mirror_write::read_request(request), mirror_write::response)
+}
+
+/// Carries out the writes. `spell` turns the response into that of the client's request.
+fn serve<M: Encode + 'static>(
+    context: &RequestContext<'_>,
+    request: &MirrorWriteRequest<'_>,
+    spell: fn(MirrorWriteResponse) -> M,
+) -> HandlerResult {
     let mut room = Room {
         bytes: context.broker.config().socket_request_max_bytes.max(0) as usize,
         inflated: 0,
         batches: 0,
     };
     // All writes are read before the first has an effect, because only then their weight is known.
-    let mut writes = Vec::with_capacity(request.topic_data.len());
-    for topic in &request.topic_data {
+    let mut writes = Vec::with_capacity(request.topics.len());
+    for topic in &request.topics {
         let published = published_epoch(context, topic.topic_id);
-        let mut partitions = Vec::with_capacity(topic.partition_data.len());
-        for data in &topic.partition_data {
+        let mut partitions = Vec::with_capacity(topic.partitions.len());
+        for data in &topic.partitions {
             partitions.push((
                 data.index,
                 published.and_then(|epoch| read(context, topic.topic_id, epoch, data, &mut room)),
@@ -65,7 +84,8 @@ pub(super) fn handle(context: &RequestContext<'_>, request: &ProduceRequest<'_>)
         });
         topics.push((topic_id, begun.collect::<Vec<_>>()));
     }
-    let (deadline, throttle_time_ms) = (produce::deadline(request), produce::throttle(context, request));
+    let deadline = Instant::now() + Duration::from_millis(request.timeout_ms.max(0) as u64);
+    let throttle_time_ms = throttle(context, request);
     context.respond_later(async move {
         let mut responses = Vec::with_capacity(topics.len());
         for (topic_id, partitions) in topics {
@@ -73,10 +93,17 @@ pub(super) fn handle(context: &RequestContext<'_>, request: &ProduceRequest<'_>)
             for (index, begun) in partitions {
                 partition_responses.push(answer(index, finish(begun, deadline).await));
             }
-            responses.push(TopicProduceResponse { topic_id, partition_responses, ..Default::default() });
+            responses.push(TopicResults { topic_id, partitions: partition_responses });
         }
-        Ok(ProduceResponse { responses, throttle_time_ms, ..Default::default() })
+        Ok(spell(MirrorWriteResponse { throttle_time_ms, topics: responses }))
     })
+}
+
+/// Counts the writes' bytes against the client's quota for producing.
+fn throttle(context: &RequestContext<'_>, request: &MirrorWriteRequest<'_>) -> i32 {
+    let Some(account) = context.account(Quota::Produce) else { return 0 };
+    let partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
+    account.charge(partitions.filter_map(|data| data.write.as_ref()).map(Records::len).sum::<usize>() as f64)
 }
 
 /// Returns the mirror epoch in the published image. Logs enter a state's leader epoch before it is published,
@@ -93,11 +120,11 @@ fn read<'r>(
     context: &RequestContext<'_>,
     topic_id: Uuid,
     published_epoch: i32,
-    data: &'r PartitionProduceData<'_>,
+    data: &'r PartitionWrite<'_>,
     room: &mut Room,
 ) -> Result<(Arc<Partition>, MirrorWrite<'r>), ErrorCode> {
     let partition = context.broker.replicas().partition_by_id(topic_id, data.index)?;
-    let bytes = data.records.as_ref().and_then(|records| records.as_bytes()).unwrap_or_default();
+    let bytes = data.write.as_ref().and_then(|records| records.as_bytes()).unwrap_or_default();
     if !MirrorWrite::is_probe(bytes) {
         context.check_topic_id(Operation::Write, topic_id)?;
         context.check_topic_id(Operation::Delete, topic_id)?;
@@ -164,8 +191,8 @@ async fn finish(begun: Begun, deadline: Instant) -> Result<(i64, i64), ErrorCode
     Ok((partition.log_start_offset(), end.end_offset))
 }
 
-fn answer(index: i32, offsets: Result<(i64, i64), ErrorCode>) -> PartitionProduceResponse<'static> {
-    let (log_start_offset, base_offset) = offsets.unwrap_or((-1, -1));
+fn answer(index: i32, offsets: Result<(i64, i64), ErrorCode>) -> PartitionResult {
+    let (log_start_offset, log_end_offset) = offsets.unwrap_or((-1, -1));
     let error_code = offsets.err().unwrap_or_default();
-    PartitionProduceResponse { index, error_code, base_offset, log_start_offset, ..Default::default() }
+    PartitionResult { index, error_code, log_start_offset, log_end_offset }
 }

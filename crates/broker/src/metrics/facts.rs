@@ -1,6 +1,7 @@
-//! The node's facts as JSON documents, which DescribeConfigs shows to a client that names them.
+//! The node's facts as JSON documents, which DescribeNode returns.
 //! `nodes.rs` of `klamm-operations` reads them. Fields may be added, and never renamed.
 
+use klamm_protocol::extensions::facts;
 use serde_json::{Value, json};
 
 use crate::metrics::Metrics;
@@ -11,11 +12,11 @@ pub(crate) type Fact = (&'static str, fn(&Metrics) -> Value);
 
 /// Taking one lasts as long as there are partitions or connections.
 pub(crate) const FACTS: [Fact; 5] = [
-    ("klamm.node.events", events),
-    ("klamm.node.topics", topics),
-    ("klamm.node.partitions", partitions),
-    ("klamm.node.clients", clients),
-    ("klamm.node.condition", condition),
+    (facts::EVENTS, events),
+    (facts::TOPICS, topics),
+    (facts::PARTITIONS, partitions),
+    (facts::CLIENTS, clients),
+    (facts::CONDITION, condition),
 ];
 
 fn events(metrics: &Metrics) -> Value {

@@ -1,13 +1,17 @@
 //! Asks the partitions' leaders how far the groups that are coordinated here are behind, at each scrape.
 //!
-//! Both questions are ListOffsets. The time of a record is asked with a timestamp far below Kafka's special
-//! ones; a leader that is Apache Kafka refuses that, and its partitions have no lag in seconds.
+//! ListOffsets tells the ends, and ListRecordTimes the times. A leader that is Apache Kafka refuses the second, and
+//! its partitions have no lag in seconds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use klamm_net::peer::PeerError;
+use klamm_protocol::extensions::list_record_times_request::{PartitionOffset, TopicOffsets};
+use klamm_protocol::extensions::old_spellings::list_record_times;
+use klamm_protocol::extensions::{ListRecordTimesRequest, ListRecordTimesResponse};
 use klamm_protocol::messages::ListOffsetsRequest;
 use klamm_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use tokio::time::Instant;
@@ -19,15 +23,13 @@ use crate::replicas::Replicas;
 /// The timestamp that stands for the end of a log.
 const LATEST: i64 = -1;
 
-/// A topic, a partition and a timestamp.
+/// A topic, a partition, and [`LATEST`] for its end or an offset for the time of its record.
 type Question = (Arc<str>, i32, i64);
 /// An offset and a timestamp for each question that was answered.
 type Answers = BTreeMap<Question, (i64, i64)>;
 
-/// Returns the offset whose time a ListOffsets timestamp asks for, if it does.
-pub(crate) fn offset_in_question(timestamp: i64) -> Option<i64> {
-    (timestamp < i64::MIN / 2).then(|| timestamp - i64::MIN)
-}
+/// At most one question for each partition.
+type Round = BTreeMap<(Arc<str>, i32), i64>;
 
 /// Fills in the end offsets and the lags in milliseconds that the leaders tell in time.
 pub(super) async fn look_up(replicas: &Arc<Replicas>, samples: &mut [OffsetSample]) {
@@ -52,8 +54,7 @@ async fn look_up_at(replicas: &Arc<Replicas>, leader_id: i32, mut samples: Vec<&
         sample.lag_ms = (sample.lag() == Some(0)).then_some(0);
     }
     samples.retain(|sample| sample.lag().is_some_and(|lag| lag > 0));
-    let time =
-        |sample: &OffsetSample| (sample.topic.clone(), sample.partition, i64::MIN + sample.committed.max(0));
+    let time = |sample: &OffsetSample| (sample.topic.clone(), sample.partition, sample.committed.max(0));
     let times = ask(replicas, leader_id, samples.iter().map(|it| time(it)).collect(), deadline).await;
     let now_ms = replicas.node().environment().clock.now_ms();
     for sample in samples {
@@ -87,35 +88,63 @@ async fn ask(
         let round: BTreeMap<_, _> =
             questions.iter().map(|(topic, index, time)| ((topic.clone(), *index), *time)).collect();
         questions.retain(|(topic, index, time)| round.get(&(topic.clone(), *index)) != Some(time));
-        let left = deadline.saturating_duration_since(Instant::now());
-        let Ok(response) = replicas.peers().call(&host, port, &request(&round), left).await else { break };
+        let Ok(response) = call(replicas, &host, port, &round, deadline).await else { break };
         for topic in &response.topics {
             let name: Arc<str> = (*topic.name).into();
             for found in topic.partitions.iter().filter(|found| !found.error_code.is_error()) {
-                let asked = round.get(&(name.clone(), found.partition_index));
-                answers.extend(asked.map(|time| {
-                    ((name.clone(), found.partition_index, *time), (found.offset, found.timestamp))
-                }));
+                let asked = round.get(&(name.clone(), found.index));
+                answers.extend(
+                    asked.map(|time| ((name.clone(), found.index, *time), (found.offset, found.timestamp))),
+                );
             }
         }
     }
     answers
 }
 
-fn request(round: &BTreeMap<(Arc<str>, i32), i64>) -> ListOffsetsRequest<'static> {
-    let mut topics: Vec<ListOffsetsTopic<'static>> = Vec::new();
-    for ((name, partition_index), timestamp) in round {
-        let asked = ListOffsetsPartition {
-            partition_index: *partition_index,
-            current_leader_epoch: -1,
-            timestamp: *timestamp,
-        };
+/// Asks a round whose questions are all for ends, or all for times.
+async fn call(
+    replicas: &Replicas,
+    host: &str,
+    port: u16,
+    round: &Round,
+    deadline: Instant,
+) -> Result<ListRecordTimesResponse<'static>, PeerError> {
+    let left = || deadline.saturating_duration_since(Instant::now());
+    let list_offsets = if round.values().all(|asked| *asked == LATEST) {
+        ends_request(round)
+    } else {
+        let request = times_request(round);
+        match replicas.peers().call(host, port, &request, left()).await {
+            Err(PeerError::Unsupported { .. }) => list_record_times::request(&request),
+            answered => return answered,
+        }
+    };
+    replicas.peers().call(host, port, &list_offsets, left()).await.map(list_record_times::read_response)
+}
+
+fn times_request(round: &Round) -> ListRecordTimesRequest<'static> {
+    let mut topics: Vec<TopicOffsets<'static>> = Vec::new();
+    for ((name, index), offset) in round {
+        let asked = PartitionOffset { index: *index, offset: *offset };
         match topics.last_mut().filter(|topic| *topic.name == **name) {
             Some(topic) => topic.partitions.push(asked),
-            None => topics.push(ListOffsetsTopic { name: name.to_string().into(), partitions: vec![asked] }),
+            None => topics.push(TopicOffsets { name: name.to_string().into(), partitions: vec![asked] }),
         }
     }
-    ListOffsetsRequest { replica_id: -1, topics, ..ListOffsetsRequest::default() }
+    ListRecordTimesRequest { topics }
+}
+
+fn ends_request(round: &Round) -> ListOffsetsRequest<'static> {
+    let topics = times_request(round).topics.into_iter().map(|topic| {
+        let partitions = topic.partitions.iter().map(|asked| ListOffsetsPartition {
+            partition_index: asked.index,
+            current_leader_epoch: -1,
+            timestamp: LATEST,
+        });
+        ListOffsetsTopic { partitions: partitions.collect(), name: topic.name }
+    });
+    ListOffsetsRequest { replica_id: -1, topics: topics.collect(), ..ListOffsetsRequest::default() }
 }
 
 /// Answers for the partitions that are led here. Waits for the disk.
@@ -123,9 +152,9 @@ fn answer(replicas: &Replicas, questions: BTreeSet<Question>) -> Answers {
     let hosted = replicas.hosted();
     let answered = questions.into_iter().filter_map(|question| {
         let partition = hosted.partition(&question.0, question.1)?;
-        let found = match offset_in_question(question.2) {
-            Some(offset) => partition.first_waiting_batch(offset)?,
-            None => (partition.high_watermark(), -1),
+        let found = match question.2 {
+            LATEST => (partition.high_watermark(), -1),
+            offset => partition.first_waiting_batch(offset)?,
         };
         Some((question, found))
     });

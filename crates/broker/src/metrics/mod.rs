@@ -42,7 +42,6 @@ pub(crate) use clients::Pusher;
 pub(crate) use exposition::shortened;
 pub(crate) use facts::{FACTS, Fact};
 pub(crate) use health::readiness_problems;
-pub(crate) use lag::offset_in_question;
 pub use otlp::{Sampling, Telemetry};
 pub(crate) use server::serve;
 

@@ -31,10 +31,10 @@ struct ThreadCounters {
 
 impl RequestCounters {
     pub(super) fn new(threads: usize) -> Self {
-        let keys = ApiKey::ALL.iter().map(|api| slot(*api) + 1).max().unwrap_or(0);
+        let keys = apis().map(|api| slot(*api) + 1).max().unwrap_or(0);
         let mut first_slots = vec![0; keys];
         let mut slots = 0;
-        for api in ApiKey::ALL {
+        for api in apis() {
             first_slots[slot(*api)] = slots;
             slots += versions(*api).count();
         }
@@ -88,7 +88,7 @@ impl RequestCounters {
     fn write_received(&self, page: &mut Page) {
         let name = "kafka_network_requestmetrics_requests_total";
         let mut family = page.family(name, Kind::Counter, "Requests received, by API and version.");
-        for api in ApiKey::ALL {
+        for api in apis() {
             for (at, version) in (self.first_slots[slot(*api)]..).zip(versions(*api)) {
                 let count: u64 =
                     self.threads.iter().map(|thread| thread.received[at].load(Ordering::Relaxed)).sum();
@@ -103,7 +103,7 @@ impl RequestCounters {
         let name = "kafka_network_requestmetrics_totaltimems";
         let help = "Milliseconds from a request's arrival to its answer, waiting included.";
         let mut family = page.family(name, Kind::Histogram, help);
-        for api in ApiKey::ALL {
+        for api in apis() {
             let sample = LatencySample::of(self.threads.iter().map(|thread| &thread.latency[slot(*api)]));
             if sample.count() == 0 {
                 continue;
@@ -122,7 +122,7 @@ impl RequestCounters {
         let name = "kafka_network_requestmetrics_errors_total";
         let mut family =
             page.family(name, Kind::Counter, "Errors in answers, by API; one answer may hold several.");
-        for api in ApiKey::ALL {
+        for api in apis() {
             let counters = self.errors[slot(*api)].get().into_iter().flatten();
             for (code, counter) in (-1..).zip(counters) {
                 let count = counter.load(Ordering::Relaxed);
@@ -134,8 +134,17 @@ impl RequestCounters {
     }
 }
 
+fn apis() -> impl Iterator<Item = &'static ApiKey> {
+    ApiKey::ALL.iter().chain(ApiKey::EXTENSIONS)
+}
+
+/// The keys of Klamm's extensions are far above Kafka's, so their slots follow Kafka's last one.
 fn slot(api: ApiKey) -> usize {
-    api.as_i16() as usize
+    const KAFKAS: usize = ApiKey::ALL[ApiKey::ALL.len() - 1] as usize + 1;
+    match api.as_i16() as usize {
+        key if key < KAFKAS => key,
+        _ => KAFKAS + api.extension_index().unwrap_or_default(),
+    }
 }
 
 fn versions(api: ApiKey) -> impl Iterator<Item = i16> {

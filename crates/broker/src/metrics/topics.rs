@@ -87,6 +87,7 @@ pub(super) fn write(page: &mut Page, replicas: &Replicas) -> usize {
         }
     }
     write_followers(page, shown);
+    write_held_compactions(page, shown);
     write_replication(page, replicas);
     all.len() - shown.len()
 }
@@ -128,6 +129,22 @@ fn write_followers(page: &mut Page, shown: &[Shown<'_>]) {
     }
 }
 
+fn write_held_compactions(page: &mut Page, shown: &[Shown<'_>]) {
+    let help =
+        "Offsets in which compaction keeps tombstones and markers, because this follower may lack them.";
+    let mut family = page.family("klamm_compaction_held_back_offsets", Kind::Gauge, help);
+    for partition in shown.iter().filter(|partition| partition.under_replicated() == Some(1)) {
+        let Some(led) = partition.led.filter(|led| led.log().config().compact) else { continue };
+        let (high_watermark, index) = (led.high_watermark(), partition.index.to_string());
+        let held = led.as_leader(|leader| Vec::from_iter(leader.held_below(high_watermark)));
+        for (replica_id, offset) in held.into_iter().flatten() {
+            let labels =
+                [("topic", partition.topic), ("partition", &index), ("replica", &replica_id.to_string())];
+            family.sample(&labels, high_watermark - offset.max(led.log_start_offset()).min(high_watermark));
+        }
+    }
+}
+
 fn write_replication(page: &mut Page, replicas: &Replicas) {
     let (counts, hosted) = (replicas.counts(), replicas.hosted());
     let counters = [
@@ -159,6 +176,9 @@ fn write_replication(page: &mut Page, replicas: &Replicas) {
     let help = "The most records that a follower here lacked at its latest fetch.";
     let mut family = page.family("kafka_server_replicafetchermanager_maxlag", Kind::Gauge, help);
     family.sample(&[("clientId", "Replica")], lag.unwrap_or(0));
+    let producers: usize = hosted.partitions().map(|partition| partition.log().producer_count()).sum();
+    let help = "Producer ids that the replicas here remember, counted once for each partition.";
+    page.gauge("kafka_server_replicamanager_produceridcount", help, producers);
     let resting = hosted.partitions().filter(|it| it.is_resting()).count();
     page.gauge("klamm_resting_replicas", "Replicas that have given way, since their disk is sick.", resting);
     let compacted = hosted.partitions_of_topics(|it| it.log().config().compact);

@@ -64,7 +64,8 @@ impl Peers {
         let left = deadline.saturating_duration_since(Instant::now());
         let response = connection.call(request, left).await;
         match response {
-            Ok(_) => self.give_back(address, connection),
+            // An unsupported request was not sent.
+            Ok(_) | Err(PeerError::Unsupported { .. }) => self.give_back(address, connection),
             // The resting ones may be as dead, and each would cost a whole time-out to find that.
             Err(_) => drop(self.idle.lock().remove(&address)),
         }

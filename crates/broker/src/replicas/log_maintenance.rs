@@ -12,6 +12,7 @@ use klamm_log::{Cleanable, CompactionError, LogDirs};
 use crate::environment::Place;
 use crate::replicas::Replicas;
 use crate::replicas::partition::Partition;
+use crate::replicas::replication::key_of;
 
 /// How often files whose deletion is due are looked for, and segments that are due for a flush by time.
 const SWEEP_MS: i64 = 1000;
@@ -168,7 +169,7 @@ fn due_compaction(
 ) -> Option<(Arc<Partition>, Cleanable)> {
     let log = partition.log();
     let config = log.config();
-    if !config.compact || log.is_uncleanable() {
+    if !config.compact || log.awaits_repair(now_ms) {
         return None;
     }
     match log.cleanable(now_ms) {
@@ -189,7 +190,8 @@ fn compact_partition(replicas: &Replicas, partition: &Partition, cleanable: &Cle
     let (topic, index) = (partition.topic(), partition.index());
     let map_bytes = replicas.node().config().log_cleaner_dedupe_buffer_size.max(0) as u64;
     let now_ms = replicas.node().environment().clock.now_ms();
-    match partition.log().compact(cleanable, map_bytes, now_ms) {
+    let cleanable = cleanable.replicated_below(replicated_offset(replicas, partition));
+    match partition.log().compact(&cleanable, map_bytes, now_ms) {
         Ok(compacted) => {
             tracing::info!(
                 "{topic}-{index}: {} segments compacted from {} to {} bytes, up to offset {}",
@@ -205,9 +207,26 @@ fn compact_partition(replicas: &Replicas, partition: &Partition, cleanable: &Cle
         Err(CompactionError::Storage(error)) => replicas.note_storage_error(&error),
         Err(CompactionError::Interrupted) => tracing::debug!("{topic}-{index} is compacted another time"),
         Err(error) => {
-            tracing::error!("{topic}-{index} cannot be compacted, and is left as it is: {error}");
+            tracing::error!("{topic}-{index} cannot be compacted, and is tried again later: {error}");
         }
     }
+}
+
+/// Returns the offset below which compaction may remove tombstones and transaction markers.
+fn replicated_offset(replicas: &Replicas, partition: &Partition) -> i64 {
+    let node = replicas.node();
+    if !node.config().klamm_log_cleaner_wait_for_replicas {
+        return i64::MAX;
+    }
+    // The partition may have a new replica that this broker cannot know of.
+    if node.is_cut_off() {
+        return 0;
+    }
+    partition.replicated_offset(|| {
+        let image = node.image();
+        let state = image.topics.partition(key_of(partition));
+        state.is_some_and(|state| state.isr.len() == state.replicas.len())
+    })
 }
 
 fn checkpoint_offsets(MaintenanceContext { replicas, metadata_dirs }: &MaintenanceContext) {

@@ -86,6 +86,9 @@ fn need(api: ApiKey, version: i16, role: ListenerRole) -> Need {
         | A::AddRaftVoter
         | A::RemoveRaftVoter => Need::Cluster(Alter),
         A::ListConfigResources | A::DescribeClientQuotas => Need::Cluster(DescribeConfigs),
+        A::DescribeNode | A::DescribeScramKeys => Need::Cluster(DescribeConfigs),
+        // The controller checks the request that this one is forwarded as.
+        A::AlterScramKeys => Need::Nothing,
         A::AlterClientQuotas => Need::Cluster(AlterConfigs),
         A::JoinGroup
         | A::SyncGroup
@@ -104,6 +107,9 @@ fn need(api: ApiKey, version: i16, role: ListenerRole) -> Need {
         A::AddPartitionsToTxn if version >= BROKERS_ADD_PARTITIONS_SINCE => Need::Cluster(ClusterAction),
         A::AddOffsetsToTxn => Need::Checked(may_add_offsets),
         A::Produce
+        | A::MirrorWrite
+        | A::MirrorCommit
+        | A::ListRecordTimes
         | A::Fetch
         | A::ListOffsets
         | A::Metadata

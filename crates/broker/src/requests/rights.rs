@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use klamm_protocol::extensions::old_spellings::audited_as;
 use klamm_protocol::{ErrorCode, Uuid};
 use klamm_security::acl::Operation;
 
@@ -13,7 +14,7 @@ use crate::security::client_quotas::{Account, Mutations, Quota};
 impl RequestContext<'_> {
     /// Whether the client may do this. The decision goes to the audit log.
     pub(crate) fn authorize(&self, operation: Operation, resource: Resource<'_>) -> bool {
-        self.broker.security().may(self.peer, self.responder().api, operation, resource)
+        self.broker.security().may(self.peer, audited_as(self.responder().api), operation, resource)
     }
 
     /// The same as a result, with the error that the client gets.

@@ -23,6 +23,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::broker::Broker;
+use crate::events::{Event, EventKind};
 use crate::limits::{CONTROLLED_SHUTDOWN_ALONE_MS_MAX, CONTROLLED_SHUTDOWN_PARTITIONS_PER_MS};
 use crate::replicas::offline_directories;
 
@@ -148,13 +149,16 @@ impl Registration {
     pub(crate) async fn keep_alive(self: Arc<Self>, broker: Arc<Broker>, answered: watch::Sender<()>) {
         let mut wait_ms = heartbeat_interval_ms(&broker);
         let mut departures = Departures::new(&broker);
+        let mut answered_at = Instant::now();
         loop {
+            let due_at = Instant::now() + Duration::from_millis(wait_ms);
             tokio::select! {
                 biased;
                 () = sleep_ms(wait_ms) => {}
                 () = broker.heartbeat_due() => {}
                 () = departures.next(&broker) => {}
             }
+            let late_by = due_at.elapsed();
             wait_ms = heartbeat_interval_ms(&broker);
             if lacks_directories(&broker.image(), broker.node_id())
                 && !offline_directories::known(broker.replicas()).is_empty()
@@ -164,6 +168,7 @@ impl Registration {
             let wish = if broker.condition().wants_fence() { Wish::GiveWay } else { Wish::Serve };
             let Some(response) = heartbeat(&broker, wish).await else { continue };
             answered.send_replace(());
+            explain_silence(&broker, std::mem::replace(&mut answered_at, Instant::now()).elapsed(), late_by);
             match response.error_code {
                 ErrorCode::NONE if response.is_fenced && wish == Wish::Serve => {
                     wait_ms = wait_ms.min(FENCED_RETRY_MS)
@@ -246,6 +251,28 @@ impl Registration {
             port => port,
         }
     }
+}
+
+/// Says why the controller has not heard from this broker for a whole session, if that is so. `late_by` is how
+/// long the latest heartbeat waited for its thread.
+fn explain_silence(broker: &Broker, silence: Duration, late_by: Duration) {
+    let session = session(broker);
+    if silence <= session {
+        return;
+    }
+    let reason = match late_by > session / 2 {
+        true => format!(
+            "its process was paused, or its control thread was held up, for {} ms",
+            late_by.as_millis()
+        ),
+        false => "no active controller answered in time".to_owned(),
+    };
+    let text = format!(
+        "this broker may have been fenced: no heartbeat was answered for {} ms (broker.session.timeout.ms), \
+         because {reason}",
+        silence.as_millis()
+    );
+    broker.tell(Event::new(EventKind::Condition, broker.node_id(), &text).warning_if(true));
 }
 
 /// Whether a broker is registered without log directories although there is room for them.

@@ -1,7 +1,6 @@
 //! Disks that fail, and directories that are cordoned, in a cluster.
 
 use std::io;
-use std::time::{Duration, Instant};
 
 use klamm_log::disk::simulated::{Fault, Operation};
 use klamm_metadata::MetadataVersion;
@@ -15,8 +14,6 @@ use crate::cluster::nodes::{Cluster, Resource, Role, eventually};
 use crate::cluster::replicated::{ALL, Replicated};
 
 const TWO_DISKS: &[&str] = &["metadata.log.dir=/metadata", "log.dirs=/first,/second"];
-/// The default of `replica.lag.time.max.ms`.
-const LAG_TIME_MAX: Duration = Duration::from_secs(30);
 const OPERATIONS: [Operation; 7] = [
     Operation::Open,
     Operation::Read,
@@ -96,7 +93,9 @@ fn a_failed_disk_takes_its_replicas_and_nothing_else() {
 
 #[test]
 fn a_follower_whose_disk_failed_leaves_the_isr_and_comes_back_with_a_new_one() {
-    let mut replicated = Replicated::with(TWO_DISKS, "2");
+    // A write that waits for the lost replica to lag is never acknowledged in this test.
+    let settings = [TWO_DISKS, &["replica.lag.time.max.ms=3600000"]].concat();
+    let mut replicated = Replicated::with(&settings, "2");
     replicated.produce_until_acknowledged(1, "before");
     replicated.settles();
     let leader = replicated.leader(1);
@@ -105,9 +104,7 @@ fn a_follower_whose_disk_failed_leaves_the_isr_and_comes_back_with_a_new_one() {
     fail(&replicated.cluster, victim, &format!("{lost}/"));
     let others: Vec<i32> = (1..=3).filter(|id| *id != victim).collect();
     // It notices when it has something to write.
-    let began = Instant::now();
     replicated.produce_until_acknowledged(leader, "after");
-    assert!(began.elapsed() < LAG_TIME_MAX, "the lost replica was waited for");
     eventually("it is out of sync", || {
         let (_, isr, offline) = state(&replicated.cluster, leader, "t");
         isr == others && offline == [victim]

@@ -1,7 +1,6 @@
 //! Nodes join, hand on what only the controller can do, leave, and die.
 
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::time::Duration;
 
 use klamm_protocol::messages::create_topics_request::CreatableTopic;
 use klamm_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
@@ -181,14 +180,15 @@ fn a_controller_that_is_not_active_says_so() {
     assert_eq!(cluster.ask_controller(active, &request, 7).topics[0].error_code, ErrorCode::NONE);
 }
 
-/// Kafka's session timeout, 9 s, has not passed by then.
+/// Far longer than a test waits, so a test fails if its cluster waits for a session to end.
+const ENDLESS_SESSION: &str = "broker.session.timeout.ms=3600000";
+
 #[test]
 fn a_killed_broker_is_fenced_at_once() {
-    let mut cluster = Cluster::started(SPLIT);
+    let mut cluster = Cluster::started_with(SPLIT, &[ENDLESS_SESSION]);
     eventually("both brokers are alive", || cluster.alive(2) == [2, 3]);
     cluster.kill(3);
-    let took = eventually("the killed one is fenced", || cluster.alive(2) == [2]);
-    assert!(took < Duration::from_secs(3), "{took:?}");
+    eventually("the killed one is fenced", || cluster.alive(2) == [2]);
     let fenced: Vec<_> =
         cluster.describe(2).brokers.iter().filter(|b| b.is_fenced).map(|b| b.broker_id).collect();
     assert_eq!(fenced, [3]);
@@ -198,25 +198,22 @@ fn a_killed_broker_is_fenced_at_once() {
 
 #[test]
 fn a_killed_broker_can_start_again_at_once() {
-    let mut cluster = Cluster::started(SPLIT);
+    let mut cluster = Cluster::started_with(SPLIT, &[ENDLESS_SESSION]);
     for _ in 0..3 {
         cluster.kill(3);
-        let began = std::time::Instant::now();
         cluster.start_all(&[3]);
-        assert!(began.elapsed() < Duration::from_secs(3), "{:?}", began.elapsed());
     }
     eventually("it is back", || cluster.alive(2) == [2, 3]);
 }
 
 #[test]
 fn a_killed_controller_takes_its_broker_along() {
-    let mut cluster = Cluster::started(THREE);
+    let mut cluster = Cluster::started_with(THREE, &[ENDLESS_SESSION]);
     eventually("all brokers are alive", || cluster.alive(1).len() == 3);
     let dead = cluster.active_controller(1);
     let left: Vec<i32> = (1..=3).filter(|id| *id != dead).collect();
     cluster.kill(dead);
-    let took = eventually("the killed one is fenced", || cluster.alive(left[0]) == left);
-    assert!(took < Duration::from_secs(8), "{took:?}");
+    eventually("the killed one is fenced", || cluster.alive(left[0]) == left);
     assert_eq!(cluster.create_topic(left[1], "after", 2), ErrorCode::NONE);
     cluster.start_all(&[dead]);
     eventually("it is back", || cluster.alive(left[0]) == [1, 2, 3]);
@@ -224,14 +221,14 @@ fn a_killed_controller_takes_its_broker_along() {
 
 #[test]
 fn a_broker_that_stops_hands_its_leaderships_over() {
-    let mut cluster = Cluster::started(SPLIT);
+    // The stop must not wait for the next regular heartbeat of the other broker.
+    let mut cluster = Cluster::started_with(SPLIT, &[ENDLESS_SESSION, "broker.heartbeat.interval.ms=600000"]);
     eventually("both brokers are alive", || cluster.alive(2) == [2, 3]);
     assert_eq!(cluster.create_topic(2, "t", 2), ErrorCode::NONE);
     eventually("it is known", || cluster.metadata(2).topics.len() == 1);
     let leader = cluster.metadata(2).topics[0].partitions[0].leader_id;
     let other = 5 - leader;
-    let took = cluster.stop(leader);
-    assert!(took < Duration::from_millis(1500), "it waited for a heartbeat of the other: {took:?}");
+    cluster.stop(leader);
     let partition = cluster.metadata(other).topics[0].partitions[0].clone();
     assert_eq!((partition.leader_id, partition.error_code), (other, ErrorCode::NONE));
     assert_eq!(cluster.alive(other), [other]);

@@ -165,13 +165,11 @@ impl Cluster {
         }
     }
 
-    /// Stops a node in order; how long that took.
-    pub(crate) fn stop(&mut self, id: i32) -> Duration {
+    /// Stops a node in order.
+    pub(crate) fn stop(&mut self, id: i32) {
         let mut node = self.nodes.remove(&id).expect("it runs");
-        let began = Instant::now();
         drop(node.stop.take());
         node.ended.recv_timeout(PATIENCE).expect("a stop ends").unwrap();
-        began.elapsed()
     }
 
     /// Ends a node in the middle of whatever it does.
@@ -355,13 +353,12 @@ impl Drop for Node {
 }
 
 /// Waits until something is so.
-pub(crate) fn eventually(what: &str, mut is_so: impl FnMut() -> bool) -> Duration {
+pub(crate) fn eventually(what: &str, mut is_so: impl FnMut() -> bool) {
     let began = Instant::now();
     while !is_so() {
         assert!(began.elapsed() < PATIENCE, "not within {PATIENCE:?}: {what}");
         std::thread::yield_now();
     }
-    began.elapsed()
 }
 
 fn environment(names: &Names, disk: &SimulatedDisk, threads: &Arc<WorkerThreads>) -> Environment {

@@ -1,7 +1,6 @@
 //! A topic of one partition on three nodes, and what clients do with it.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use klamm_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use klamm_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -160,7 +159,7 @@ impl Replicated {
     }
 
     /// Waits until all are in sync and what they hold is the same.
-    pub(crate) fn settles(&self) -> Duration {
+    pub(crate) fn settles(&self) {
         let all: BTreeSet<i32> = [1, 2, 3].into();
         eventually("all are in sync", || {
             (1..=3).all(|id| self.seen(id).is_some_and(|seen| seen.isr == all && seen.leader > 0))

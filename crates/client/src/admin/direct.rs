@@ -14,7 +14,7 @@ use crate::error::RequestError;
 
 /// A connection to one broker. Clones share it.
 #[derive(Debug, Clone)]
-pub struct BrokerConnection(Connection);
+pub struct BrokerConnection(pub(crate) Connection);
 
 /// A request that is on its way.
 #[derive(Debug)]

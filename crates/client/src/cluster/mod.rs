@@ -136,6 +136,10 @@ impl Cluster {
         self.troubles.last()
     }
 
+    pub(crate) fn connection_errors(&self) -> u64 {
+        self.troubles.failures()
+    }
+
     /// Returns the first bootstrap address, for errors that concern no broker in particular.
     pub(crate) fn bootstrap_name(&self) -> BrokerName {
         let (host, port) = self.config.bootstrap().first().cloned().unwrap_or_default();

@@ -38,6 +38,7 @@ fn throttle_time_ms(api: ApiKey, version: i16, response: &[u8]) -> Option<i32> {
     match api {
         ApiKey::Produce => Some(decode::<ProduceRequest<'_>>(response, version).ok()?.throttle_time_ms),
         ApiKey::Fetch
+        | ApiKey::MirrorWrite
         | ApiKey::ShareFetch
         | ApiKey::CreateTopics
         | ApiKey::CreatePartitions

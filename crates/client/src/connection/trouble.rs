@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use klamm_protocol::ApiKey;
@@ -26,6 +26,7 @@ pub(crate) struct Troubles {
     by_address: Mutex<BTreeMap<(Arc<str>, u16), Trouble>>,
     /// Spares a healthy client's answers the lock.
     has_any: AtomicBool,
+    failures: AtomicU64,
 }
 
 #[derive(Debug)]
@@ -39,6 +40,7 @@ struct Trouble {
 impl Troubles {
     /// Notes an attempt that began at `began` and has failed.
     pub(super) fn failed(&self, broker: &BrokerName, began: Instant, error: RequestError) {
+        self.failures.fetch_add(1, Ordering::Relaxed);
         if let Some(warning) = self.note(broker, began, Instant::now(), error) {
             tracing::warn!("{warning}");
         }
@@ -67,6 +69,11 @@ impl Troubles {
             troubles.remove(&(Arc::clone(&broker.host), broker.port));
             self.has_any.store(!troubles.is_empty(), Ordering::Relaxed);
         }
+    }
+
+    /// Returns the number of all failures so far.
+    pub(crate) fn failures(&self) -> u64 {
+        self.failures.load(Ordering::Relaxed)
     }
 
     /// Returns the latest failure of an address that has not answered since.

@@ -47,6 +47,7 @@ use crate::clock::now_ms;
 use crate::cluster::{Cluster, Topic};
 use crate::config::{ConfigError, ConsumerConfig};
 use crate::group::offsets::{Committer, GroupMetadata, GroupOffset};
+use crate::metrics::ConsumerMetrics;
 use crate::{Admin, AdminError, ConnectError, RequestError, TopicPartition};
 
 /// What a consumer has to tell.
@@ -637,6 +638,12 @@ impl Consumer {
     /// itself; this tells a health check or a time-out why it waits.
     pub fn last_error(&self) -> Option<RequestError> {
         self.shared.cluster.last_error()
+    }
+
+    /// Returns the consumer's numbers as they are now.
+    pub fn metrics(&self) -> ConsumerMetrics {
+        let counts = self.shared.state.lock().positions.metrics();
+        ConsumerMetrics { connection_errors: self.shared.cluster.connection_errors(), ..counts }
     }
 
     /// An admin client over the same connections.

@@ -33,6 +33,7 @@ use crate::config::AutoOffsetReset;
 use crate::consumer::records::Unread;
 use crate::consumer::{ConsumeError, CorruptBatch};
 use crate::group::offsets::GroupOffset;
+use crate::metrics::ConsumerMetrics;
 
 /// Where to start reading a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -219,6 +220,7 @@ pub(super) struct Positions {
     states: BTreeMap<TopicPartition, State>,
     buffer: VecDeque<Fetched>,
     buffered_bytes: usize,
+    fetched_bytes: u64,
     next_version: u64,
     limits: Limits,
     /// Partitions whose position has moved since the application last asked for more.
@@ -234,6 +236,7 @@ impl Positions {
             states: BTreeMap::new(),
             buffer: VecDeque::new(),
             buffered_bytes: 0,
+            fetched_bytes: 0,
             next_version: 0,
             limits,
             unprocessed: Vec::new(),
@@ -300,6 +303,17 @@ impl Positions {
 
     pub(super) fn high_watermark(&self, partition: &TopicPartition) -> Option<i64> {
         self.states.get(partition)?.high_watermark
+    }
+
+    /// Returns all but the errors of connections.
+    pub(super) fn metrics(&self) -> ConsumerMetrics {
+        let lag = |state: &State| state.high_watermark.map(|end| (end - state.position).max(0));
+        ConsumerMetrics {
+            lags: self.states.iter().map(|(partition, state)| (partition.clone(), lag(state))).collect(),
+            fetched_bytes: self.fetched_bytes,
+            buffered_bytes: self.buffered_bytes,
+            connection_errors: 0,
+        }
     }
 
     /// Partitions whose committed offset is to be looked up now. They count as asked for.
@@ -426,6 +440,7 @@ impl Positions {
             if let Content::Batch { range, .. } = &content {
                 state.buffered_bytes += range.len();
                 self.buffered_bytes += range.len();
+                self.fetched_bytes += range.len() as u64;
             }
             state.fetch_offset = state.fetch_offset.max(next_offset(&content));
             state.fetched_epoch = leader_epoch(&content).unwrap_or(state.fetched_epoch);

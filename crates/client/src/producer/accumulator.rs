@@ -16,6 +16,7 @@
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use klamm_protocol::ErrorCode;
 use klamm_records::NewRecord;
@@ -25,6 +26,7 @@ use super::delivery::{BatchAck, Delivery, DeliveryError};
 use super::partitioner::{StickyPartition, partition_for_key};
 use super::phase::Phase;
 use super::sequence::{ProducerIdentity, Sequences};
+use crate::metrics::ProducerMetrics;
 
 /// What the accumulator needs to know of the settings.
 #[derive(Debug, Clone, Copy)]
@@ -145,8 +147,8 @@ pub(crate) struct Accumulator {
     phase: Option<Phase>,
     seed: u64,
     is_closed: bool,
-    /// Records that are neither acknowledged nor given up.
-    pub(crate) unsettled_records: usize,
+    /// All but the bytes in the buffer and the errors of connections.
+    counts: ProducerMetrics,
     /// Why the last connection to a leader failed, for batches that expire unsent.
     pub(crate) obstacle: Option<String>,
     /// The first failure of a batch since the producer took it last.
@@ -172,7 +174,7 @@ impl Accumulator {
             phase: limits.transactional.then_some(Phase::Uninitialized),
             seed,
             is_closed: false,
-            unsettled_records: 0,
+            counts: ProducerMetrics::default(),
             obstacle: None,
             first_failure: None,
             partitioner: partition_for_key,
@@ -242,6 +244,10 @@ impl Accumulator {
         }
     }
 
+    pub(crate) fn metrics(&self) -> ProducerMetrics {
+        ProducerMetrics { buffered_bytes: self.buffered_bytes, ..self.counts }
+    }
+
     /// The topics records were sent to, by name.
     pub(crate) fn topics(&self) -> Vec<Arc<str>> {
         let mut topics: Vec<_> = self.topics.keys().cloned().collect();
@@ -286,7 +292,7 @@ impl Accumulator {
         }
         let name = Arc::clone(&topic.name);
         self.note_use();
-        self.unsettled_records += 1;
+        self.counts.unacknowledged_records += 1;
         Ok(self.append_to(index, name, partition, record, now_ms))
     }
 
@@ -504,6 +510,7 @@ impl Accumulator {
             self.queues[batch.queue].sequences.given_up(sequence);
         }
         self.fail_transaction(&error.to_string());
+        self.counts.failed_records += batch.count as u64;
         self.release(batch);
         if error != DeliveryError::Aborted {
             self.first_failure.get_or_insert_with(|| error.clone());
@@ -512,7 +519,7 @@ impl Accumulator {
     }
 
     fn release(&mut self, batch: &Batch) {
-        self.unsettled_records -= batch.count as usize;
+        self.counts.unacknowledged_records -= batch.count as usize;
         self.buffered_bytes -= batch.buffered_bytes;
         if let Some(parts) = self.incomplete.get_mut(&batch.ordinal) {
             *parts -= 1;
@@ -527,17 +534,20 @@ impl Accumulator {
     pub(crate) fn settle(&mut self, batch: Batch, answer: Answer, now_ms: i64) -> Settled {
         self.queues[batch.queue].in_flight -= 1;
         match answer {
-            Answer::Acknowledged(ack) => self.acknowledge(&batch, ack),
+            Answer::Acknowledged(ack) => self.acknowledge(&batch, ack, now_ms),
             Answer::Refused { code: ErrorCode::DUPLICATE_SEQUENCE_NUMBER, .. } => {
                 // It is in the log, but too far back for the broker to know where.
-                self.acknowledge(&batch, BatchAck { base_offset: None, log_append_time_ms: None })
+                self.acknowledge(&batch, BatchAck { base_offset: None, log_append_time_ms: None }, now_ms)
             }
             Answer::Lost { reason } => self.retry_or_time_out(batch, reason, now_ms),
             Answer::Refused { code, message } => self.refused(batch, code, message, now_ms),
         }
     }
 
-    fn acknowledge(&mut self, batch: &Batch, ack: BatchAck) -> Settled {
+    fn acknowledge(&mut self, batch: &Batch, ack: BatchAck, now_ms: i64) -> Settled {
+        self.counts.delivered_records += batch.count as u64;
+        self.counts.delivered_batches += 1;
+        self.counts.batch_latency_total += Duration::from_millis((now_ms - batch.created_ms).max(0) as u64);
         if let Some(sequence) = batch.sequence {
             self.queues[batch.queue].sequences.acknowledged(sequence);
         }
@@ -630,6 +640,7 @@ impl Accumulator {
             self.give_up_timed_out(&batch, now_ms);
             return Settled::GivenUp;
         }
+        self.counts.retried_batches += 1;
         batch.retry_at_ms = now_ms + self.backoff_ms(batch.attempts);
         self.put_back(batch);
         Settled::Retried
@@ -659,6 +670,7 @@ impl Accumulator {
     /// Fails everything that is still here. Nothing is accepted or handed out after it.
     pub(crate) fn close(&mut self) {
         self.is_closed = true;
+        self.counts.failed_records += std::mem::take(&mut self.counts.unacknowledged_records) as u64;
         if !self.incomplete.is_empty() {
             self.fail_transaction("the producer has ended");
             self.first_failure.get_or_insert(DeliveryError::Closed);

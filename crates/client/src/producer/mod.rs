@@ -45,6 +45,7 @@ use crate::cluster::{Cluster, Topic};
 use crate::config::{ConfigError, ProducerConfig};
 use crate::consumer::Consumer;
 use crate::error::RequestError;
+use crate::metrics::ProducerMetrics;
 
 /// A record to be sent.
 #[derive(Debug, Clone, Copy, Default)]
@@ -341,6 +342,12 @@ impl Producer {
         self.shared.cluster.last_error()
     }
 
+    /// Returns the producer's numbers as they are now.
+    pub fn metrics(&self) -> ProducerMetrics {
+        let counts = self.shared.accumulator.lock().metrics();
+        ProducerMetrics { connection_errors: self.shared.cluster.connection_errors(), ..counts }
+    }
+
     /// An admin client over the same connections.
     pub fn admin(&self) -> Admin {
         Admin::over(Arc::clone(&self.shared.cluster))
@@ -406,7 +413,7 @@ impl Producer {
         let result = match tokio::time::timeout(patience, self.try_flush()).await {
             Ok(flushed) => flushed.map_err(CloseError::caused_by),
             Err(_) => {
-                let records = self.shared.accumulator.lock().unsettled_records;
+                let records = self.metrics().unacknowledged_records;
                 Err(CloseError::unacknowledged(records, patience, self.last_error()))
             }
         };

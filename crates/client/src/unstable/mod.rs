@@ -1,3 +1,11 @@
 //! Requests for Klamm's own tools: backups, exact mirrors and operating commands. Any release may change them.
 //!
 //! Each goes to one broker over a [`BrokerConnection`](crate::BrokerConnection), without retries.
+
+mod extensions;
+mod fetch;
+mod produce;
+
+pub use self::extensions::{alter_scram_keys, describe_node, describe_scram_keys, mirror_commit, offers};
+pub use self::fetch::{Batches, Fetch, FetchFrom, Fetched, FetchedPartition, fetch_one};
+pub use self::produce::{SentWrites, Write, produce, send_mirror_writes};

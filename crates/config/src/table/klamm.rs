@@ -53,10 +53,14 @@ settings! { pub(super) KLAMM:
         "Whether a broker that has lost its cluster sends its clients away; with `false` it answers from old metadata, as Kafka does.";
     int "klamm.cut.off.timeout.ms" = "3000", at_least(100), cluster_wide, done:
         "A broker that hears from no controller for this long, while other brokers do not answer either, gives way as cut off.";
+    boolean "klamm.dead.broker.detection.enable" = "true", any, cluster_wide, done:
+        "Whether the controller fences a broker at once if its ports refuse connections; with `false` it waits for the session, as Kafka does.";
     long "klamm.disk.free.bytes.min" = "1073741824", at_least(0), cluster_wide, done:
-        "Replicas give way when their log directory has less room than this, or than 5 % of its volume if that is less; 0 never does.";
+        "A log directory counts as nearly full with less room than this, or than 5 % of its volume if that is less; with 0 it never does.";
     int "klamm.disk.timeout.ms" = "1500", at_least(0), cluster_wide, done:
-        "Replicas give way when their log directory completes no write for this long, or hardly any for twice as long; 0 never does.";
+        "A log directory counts as silent when it completes no write for this long, and as slow with hardly any for twice as long; with 0 it never does.";
+    boolean "klamm.log.cleaner.wait.for.replicas" = "true", any, cluster_wide, done:
+        "Whether compaction keeps tombstones and transaction markers until every replica has them; with `false` a replica that is away misses them, as in Kafka.";
     long "klamm.metadata.reserve.bytes" = "16777216", at_least(0), cluster_wide, done:
         "Room that is set aside for the metadata log to use on a full disk, at most 2 % of its volume; 0 keeps none.";
     string "klamm.metrics.listener" = "", any, read_only, done:

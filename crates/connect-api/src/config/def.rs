@@ -1,5 +1,6 @@
 //! What settings a plug-in accepts.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
@@ -116,6 +117,8 @@ pub struct Setting {
     pub display_name: String,
     pub(crate) recommended: Vec<String>,
     pub(crate) checks: Vec<Check>,
+    /// Its value counts if the present name has none.
+    pub(crate) former_name: Option<&'static str>,
 }
 
 macro_rules! kinds {
@@ -151,6 +154,7 @@ impl Setting {
             width: Width::None,
             recommended: Vec::new(),
             checks: Vec::new(),
+            former_name: None,
         }
     }
 
@@ -286,6 +290,16 @@ impl ConfigDef {
         other.settings.into_iter().fold(self, Self::define)
     }
 
+    /// The same with a former name for the setting `name`, if it is defined.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn formerly(mut self, name: &str, former_name: &'static str) -> Self {
+        if let Some(setting) = self.settings.iter_mut().find(|setting| setting.name == name) {
+            setting.former_name = Some(former_name);
+        }
+        self
+    }
+
     /// All settings in their order.
     pub fn settings(&self) -> &[Setting] {
         &self.settings
@@ -304,7 +318,7 @@ impl ConfigDef {
     /// Fails with the first setting that is missing or wrong.
     pub fn check(&self, settings: &Settings) -> Result<(), Error> {
         for setting in &self.settings {
-            let given = settings.get(&setting.name).map(String::as_str);
+            let given = setting.given(settings).map(String::as_str);
             let value = setting.read(given).map_err(Error::config)?;
             setting.run_checks(value.as_deref()).map_err(Error::config)?;
         }
@@ -313,6 +327,11 @@ impl ConfigDef {
 }
 
 impl Setting {
+    /// Returns the value under the present name, or else under the former one.
+    pub(crate) fn given<'s, T>(&self, settings: &'s BTreeMap<String, T>) -> Option<&'s T> {
+        settings.get(&self.name).or_else(|| settings.get(self.former_name?))
+    }
+
     /// The given text or the default in its plain form: numbers without blanks, lists without blanks around
     /// items.
     pub(crate) fn read(&self, given: Option<&str>) -> Result<Option<String>, String> {

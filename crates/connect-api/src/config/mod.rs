@@ -55,8 +55,11 @@ impl Config {
     /// ```
     pub fn get<T: FromSetting>(&self, name: &str) -> Result<T, Error> {
         let given = self.settings.get(name).map(String::as_str);
-        let default = || self.definition.setting(name).and_then(|setting| setting.default_text());
-        T::from_setting(name, given.or_else(default))
+        let otherwise = || {
+            let setting = self.definition.setting(name)?;
+            setting.given(&self.settings).map(String::as_str).or(setting.default_text())
+        };
+        T::from_setting(name, given.or_else(otherwise))
     }
 
     /// All settings as they were written, without defaults.

@@ -105,7 +105,9 @@ pub(crate) fn review(defined: &ConfigDef, rules: &[NameRule], settings: &Setting
         aliases.is_some_and(|aliases| aliases.split(',').any(|listed| Some(listed.trim()) == alias))
     };
     let remark = |(name, value): (&String, &String)| {
+        let renamed = defined.settings().iter().find(|setting| setting.former_name == Some(name.as_str()));
         let (harm, message) = match rule_for(name) {
+            _ if renamed.is_some_and(|setting| setting.given(settings) == Some(value)) => return None,
             Some(rule) if rule.accepts(value.trim(), settings) => return None,
             Some(rule) => {
                 (rule.harm, format!("this connector does not obey {name} as it is set; {}", rule.advice))
@@ -135,6 +137,10 @@ fn covers(names: &[&str], name: &str) -> bool {
 
 /// Returns the name that differs only in case, in its separators and in at most two characters.
 fn resembled<'n>(name: &str, defined: &'n ConfigDef, rules: &[NameRule]) -> Option<&'n str> {
+    // JSON has no comments, so people switch a setting off with such a mark.
+    if name.starts_with(['_', '#', '/']) {
+        return None;
+    }
     let plain = name.trim().to_lowercase().replace(['_', '-'], ".");
     let ruled = rules.iter().filter(|rule| rule.harm != Harm::Unknown).flat_map(|rule| rule.names);
     let mut names: Vec<&'n str> = defined.settings().iter().map(|setting| setting.name()).collect();

@@ -75,7 +75,7 @@ impl ConfigDef {
 impl Setting {
     fn validate(&self, settings: &BTreeMap<String, Option<String>>) -> ConfigValue {
         let mut errors = Vec::new();
-        let value = match settings.get(&self.name) {
+        let value = match self.given(settings) {
             Some(None) => None,
             given => self.read(given.and_then(Option::as_deref)).unwrap_or_else(|problem| {
                 errors.push(problem);

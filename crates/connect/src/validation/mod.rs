@@ -1,6 +1,7 @@
 //! Validates a connector's settings, and finds every error rather than the first, in Kafka Connect's words.
 
 mod findings;
+mod missing;
 pub(crate) mod other_side;
 mod plugin_settings;
 
@@ -60,9 +61,10 @@ pub(crate) fn find_connector<'a>(plugins: &'a Plugins, class: &str) -> Result<&'
     plugins.connector(class).ok_or_else(|| {
         let available: Vec<_> = plugins.iter().filter(|it| it.is_connector()).map(Plugin::class).collect();
         Error::new(format!(
-            "Failed to find any class that implements Connector and which name matches {class}, available connectors are: {}. \
+            "Failed to find any class that implements Connector and which name matches {class}, available connectors are: {}.{} \
              {JAVA_PLUGINS}",
-            available.join(", ")
+            available.join(", "),
+            missing::explanation(class)
         ))
     })
 }

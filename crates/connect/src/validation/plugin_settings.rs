@@ -130,7 +130,10 @@ impl<'a> Validation<'a> {
         } else if self.plugins.any(class).is_some() || class.starts_with("java.") {
             format!("Class class {class} does not implement the {role:?} interface")
         } else {
-            format!("Invalid value {class} for configuration {setting}: Class {class} could not be found.")
+            let lack = super::missing::explanation(class);
+            format!(
+                "Invalid value {class} for configuration {setting}: Class {class} could not be found.{lack}"
+            )
         }
     }
 

@@ -42,7 +42,7 @@ pub(crate) use self::metadata::{Phase, TRANSACTION_BLOCK, TransactionCounts, sou
 pub(crate) use self::modes::{DecimalMode, Modes, TimeMode, iso_clock, logical, zoned_timestamp};
 #[cfg(any(feature = "postgres", feature = "mysql"))]
 pub(crate) use self::packed::{pack, unpack};
-pub(crate) use self::rules::RULES;
+pub(crate) use self::rules::{RULES, with_former_names};
 pub(crate) use self::secrets::Secrets;
 pub(crate) use self::settings::{Common, choice, chosen};
 pub(crate) use self::signal::Signal;

@@ -1,7 +1,29 @@
 //! Debezium's common settings beyond those that [`Common`](super::Common) defines.
 
 use klamm_connect_api::config::Harm::{Exposes, Misleads};
-use klamm_connect_api::config::NameRule;
+use klamm_connect_api::config::{ConfigDef, NameRule};
+
+/// Present names, each with that of Debezium 1. [`RULES`] refuse a former name only if it is not obeyed.
+const FORMER_NAMES: [(&str, &str); 11] = [
+    ("topic.prefix", "database.server.name"),
+    ("topic.heartbeat.prefix", "heartbeat.topics.prefix"),
+    ("unavailable.value.placeholder", "toasted.value.placeholder"),
+    ("database.include.list", "database.whitelist"),
+    ("database.exclude.list", "database.blacklist"),
+    ("schema.include.list", "schema.whitelist"),
+    ("schema.exclude.list", "schema.blacklist"),
+    ("table.include.list", "table.whitelist"),
+    ("table.exclude.list", "table.blacklist"),
+    ("column.include.list", "column.whitelist"),
+    ("column.exclude.list", "column.blacklist"),
+];
+
+/// Lets a connector's settings have the names of Debezium 1 too.
+pub(crate) fn with_former_names(definition: ConfigDef) -> ConfigDef {
+    FORMER_NAMES
+        .into_iter()
+        .fold(definition, |definition, (name, former_name)| definition.formerly(name, former_name))
+}
 
 /// A connector puts its own rules before these.
 pub(crate) const RULES: &[NameRule] = &[

@@ -1,10 +1,9 @@
 //! A server with its credentials. Errors name only its origin, since paths and queries often hold tokens.
 
-use std::time::Duration;
-
 use klamm_connect_api::config::{Config, ConfigDef, Setting};
 use klamm_connect_api::{Context, Error};
-use reqwest::header::{HeaderMap, HeaderName, RETRY_AFTER};
+use klamm_http::retry_after;
+use reqwest::header::{HeaderMap, HeaderName};
 use reqwest::{Certificate, Client, Method, RequestBuilder, Url, redirect};
 
 use crate::choice::given;
@@ -112,15 +111,6 @@ impl Endpoint {
     }
 }
 
-/// Reads `Retry-After`, which has seconds or a date.
-pub(crate) fn retry_after(headers: &HeaderMap) -> Option<Duration> {
-    let text = headers.get(RETRY_AFTER)?.to_str().ok()?.trim();
-    text.parse().ok().map(Duration::from_secs).or_else(|| {
-        let date = jiff::fmt::rfc2822::DateTimeParser::new().parse_timestamp(text).ok()?;
-        date.duration_since(jiff::Timestamp::now()).try_into().ok()
-    })
-}
-
 /// Decides by the status whether the data, the moment or the configuration was wrong.
 pub(super) fn refusal(status: u16, message: String) -> Error {
     match status {
@@ -135,7 +125,7 @@ pub(super) fn url_encoded(text: &str) -> String {
 }
 
 /// Returns a client that follows no redirects: they turn a POST into a GET, and take headers to other hosts.
-pub(crate) fn client(config: &Config) -> Result<Client, Error> {
+fn client(config: &Config) -> Result<Client, Error> {
     let mut builder = klamm_http::client_builder_for_own_trust()
         .user_agent(concat!("klamm-connect/", env!("CARGO_PKG_VERSION")))
         .redirect(redirect::Policy::none())
@@ -148,17 +138,4 @@ pub(crate) fn client(config: &Config) -> Result<Client, Error> {
         );
     }
     builder.build().context("could not create an HTTP client")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn retry_after_has_seconds_or_a_date() {
-        let wait = |text: &str| retry_after(&HeaderMap::from_iter([(RETRY_AFTER, text.parse().unwrap())]));
-        assert_eq!(wait("30"), Some(Duration::from_secs(30)));
-        assert!(wait("Tue, 31 Dec 2999 23:59:59 GMT").is_some());
-        assert_eq!(["Fri, 31 Dec 1999 23:59:59 GMT", "-1", "soon"].map(wait), [None; 3]);
-    }
 }

@@ -8,7 +8,6 @@ mod sink;
 mod webhook;
 
 #[cfg(feature = "objects")]
-pub(crate) use self::endpoint::{client, retry_after};
 pub(crate) use self::poller::Poller;
 pub(crate) use self::search::{ElasticsearchSink, SearchSink};
 pub(crate) use self::sink::HttpSink;

@@ -43,7 +43,7 @@ use self::position::Position;
 use self::settings::{Capture, SnapshotMode, halt};
 use self::snapshot::Snapshot;
 use self::stream::Stream;
-use crate::capture::{ALL_TABLES, Backlog, stall};
+use crate::capture::{ALL_TABLES, Backlog, stall, with_former_names};
 
 pub(crate) static RULES: LazyLock<Vec<NameRule>> =
     LazyLock::new(|| [crate::originals::MYSQL_SOURCE, crate::capture::RULES].concat());
@@ -76,7 +76,7 @@ pub(crate) struct Source<C>(Capture, PhantomData<C>);
 
 impl<C: Class> Reader for Source<C> {
     fn config() -> ConfigDef {
-        Capture::config(C::SSL_MODE)
+        with_former_names(Capture::config(C::SSL_MODE))
     }
 
     fn new(config: &Config) -> Result<Self, Error> {

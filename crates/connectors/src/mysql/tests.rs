@@ -163,6 +163,23 @@ fn definitions_agree_only_if_rows_get_the_same_names_keys_and_values() {
 }
 
 #[test]
+fn the_names_of_debezium_1_are_obeyed() {
+    let settings = [
+        ("database.hostname", "h"),
+        ("database.user", "u"),
+        ("database.server.name", "old"),
+        ("table.whitelist", "d.t"),
+        ("column.blacklist", "d.t.a"),
+    ];
+    let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+    let definition = <super::Source<super::DebeziumMySql> as klamm_connect_api::Reader>::config();
+    let capture = Capture::new(&Config::new(definition, settings).unwrap(), "mysql").unwrap();
+    assert_eq!(capture.common.topic("d", "t"), "old.d.t");
+    assert_eq!(["t", "u"].map(|table| capture.includes(&name(table))), [Ok(true), Ok(false)]);
+    assert_eq!(capture.common.includes_column("d", "t", "a"), Ok(false));
+}
+
+#[test]
 fn a_pair_of_surrogates_is_one_character() {
     let decode = |digits| super::charset::Charset::Utf8.decode(&from_hex(digits).unwrap());
     assert_eq!(decode("61eda0bdedb880c3a4").as_deref(), Some("a😀ä"));

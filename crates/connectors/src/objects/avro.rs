@@ -1,22 +1,20 @@
 //! Writes Avro container files.
 
-use apache_avro::types::Value as Avro;
-use apache_avro::{AvroResult, Codec, DeflateSettings, Schema, Writer};
 use klamm_connect_api::data::Value;
+use klamm_formats::avro::{Codec, Encode, FileWriter};
 use serde_json::{Value as Json, json};
 
 use super::format::Draft;
 use super::shape::{PRECISION, Shape};
 use crate::types::Kind;
 
-pub(super) fn encode(draft: &Draft, is_deflated: bool) -> AvroResult<Vec<u8>> {
-    let schema = Schema::parse(&schema(&draft.shape, "Value"))?;
-    let codec = if is_deflated { Codec::Deflate(DeflateSettings::default()) } else { Codec::Null };
-    let mut writer = Writer::with_codec(&schema, Vec::new(), codec)?;
+pub(super) fn encode(draft: &Draft, is_deflated: bool) -> Result<Vec<u8>, &'static str> {
+    let codec = if is_deflated { Codec::Deflate } else { Codec::Null };
+    let mut file = FileWriter::new(&schema(&draft.shape, "Value").to_string(), codec, &[]);
     for value in &draft.values {
-        writer.append_value_ref(&datum(&draft.shape, &schema, value))?;
+        put(file.next_record(), &draft.shape, value)?;
     }
-    writer.into_inner()
+    Ok(file.finish())
 }
 
 fn schema(shape: &Shape, name: &str) -> Json {
@@ -64,37 +62,41 @@ fn record_schema(fields: &[(String, Shape)], record: &str) -> Json {
     json!({ "type": "record", "name": record, "fields": list })
 }
 
-fn datum(shape: &Shape, schema: &Schema, value: &Value) -> Avro {
-    match (shape, schema, value) {
-        (_, Schema::Union(union), _) => {
-            let branch = usize::from(!value.is_null());
-            Avro::Union(branch as u32, Box::new(datum(shape, &union.variants()[branch], value)))
+/// Writes a value in its stored form, with the type that [`schema`] gives to its shape.
+fn put(out: &mut Vec<u8>, shape: &Shape, value: &Value) -> Result<(), &'static str> {
+    match (shape, value) {
+        (Shape::Struct(fields), Value::Map(_)) => {
+            for (name, shape) in fields {
+                put_nullable(out, shape, value.field(name).unwrap_or(&Value::Null))?;
+            }
         }
-        (Shape::Struct(shapes), Schema::Record(record), _) => {
-            let fields = shapes.iter().zip(&record.fields);
-            Avro::Record(
-                fields
-                    .map(|((name, shape), field)| {
-                        (
-                            field.name.clone(),
-                            datum(shape, &field.schema, value.field(name).unwrap_or(&Value::Null)),
-                        )
-                    })
-                    .collect(),
-            )
+        (Shape::List(shape), Value::Array(items)) => {
+            out.begin_items(items.len());
+            items.iter().try_for_each(|item| put_nullable(out, shape, item))?;
+            out.end_items();
         }
-        (Shape::List(shape), Schema::Array(array), Value::Array(items)) => {
-            Avro::Array(items.iter().map(|item| datum(shape, &array.items, item)).collect())
+        (Shape::Scalar(Kind::Text | Kind::Numeric | Kind::Json | Kind::Uuid), Value::String(text)) => {
+            out.put_bytes(text.as_bytes())
         }
-        (_, Schema::Decimal(_), Value::Bytes(bytes)) => Avro::Decimal(bytes.into()),
-        (_, Schema::Double, Value::Int64(number)) => Avro::Double(*number as f64),
-        (.., Value::Bytes(bytes)) => Avro::Bytes(bytes.clone()),
-        (.., Value::String(text)) => Avro::String(text.clone()),
-        (.., Value::Boolean(truth)) => Avro::Boolean(*truth),
-        (.., Value::Int32(number)) => Avro::Int(*number),
-        (.., Value::Int64(number)) => Avro::Long(*number),
-        (.., Value::Float32(number)) => Avro::Float(*number),
-        (.., Value::Float64(number)) => Avro::Double(*number),
-        _ => Avro::Null,
+        (Shape::Scalar(Kind::Bytes | Kind::Decimal { .. }), Value::Bytes(bytes)) => out.put_bytes(bytes),
+        (Shape::Scalar(Kind::Boolean), Value::Boolean(truth)) => out.put_boolean(*truth),
+        (Shape::Scalar(Kind::Int16 | Kind::Int32 | Kind::Date), Value::Int32(number)) => {
+            out.put_long((*number).into())
+        }
+        (
+            Shape::Scalar(Kind::Int64 | Kind::Time | Kind::Timestamp | Kind::Instant) | Shape::LargeInteger,
+            Value::Int64(number),
+        ) => out.put_long(*number),
+        (Shape::Scalar(Kind::Float32), Value::Float32(number)) => out.put_float(*number),
+        (Shape::Scalar(Kind::Float64), Value::Float64(number)) => out.put_double(*number),
+        // An integer that a double would change has the shape `LargeInteger`.
+        (Shape::Scalar(Kind::Float64), Value::Int64(number)) => out.put_double(*number as f64),
+        _ => return Err("a value does not have the type of its field"),
     }
+    Ok(())
+}
+
+fn put_nullable(out: &mut Vec<u8>, shape: &Shape, value: &Value) -> Result<(), &'static str> {
+    out.put_long((!value.is_null()).into());
+    if value.is_null() { Ok(()) } else { put(out, shape, value) }
 }

@@ -4,13 +4,12 @@ use std::time::Duration;
 
 use klamm_connect_api::config::{Config, ConfigDef, Setting};
 use klamm_connect_api::{Context, Error, SinkRecord, TopicPartition};
-use object_store::aws::AmazonS3Builder;
 use object_store::path::Path;
 
 use super::format::{Encoding, Format, Line};
 use super::partitioner::Partitioner;
 use super::shape::Types;
-use super::store::{Location, login, no_login};
+use super::store::{Location, Login, login, no_login};
 use super::{Layout, Place, Plan};
 use crate::choice::{choice, chosen, given};
 use crate::plain::Plain;
@@ -125,18 +124,20 @@ fn location(config: &Config) -> Result<Location, Error> {
     let aws =
         || format!("https://s3.{region}.amazonaws.com{}", if region.starts_with("cn-") { ".cn" } else { "" });
     let endpoint = given(config, "store.url")?.or(given(config, "s3.endpoint")?).unwrap_or_else(aws);
-    let builder = login(config)?.or_else(worker_login).ok_or_else(no_login)?;
+    let login = login(config)?.or_else(worker_login).ok_or_else(no_login)?;
     let prefix = Path::parse(config.get::<String>("topics.dir")?).context("topics.dir is no path")?;
     let bucket: String = config.get("s3.bucket.name")?;
-    Location::bucket(config, builder, ("store.url", endpoint), ("s3.bucket.name", &bucket), prefix)
+    Location::bucket(config, login, ("store.url", endpoint), ("s3.bucket.name", &bucket), prefix)
 }
 
 /// Of AWS's default chain, only the keys in the worker's variables are used without being asked for.
-fn worker_login() -> Option<AmazonS3Builder> {
+fn worker_login() -> Option<Login> {
     let variable = |name| std::env::var(name).ok();
-    let builder = AmazonS3Builder::new().with_access_key_id(variable("AWS_ACCESS_KEY_ID")?);
-    let builder = builder.with_secret_access_key(variable("AWS_SECRET_ACCESS_KEY")?);
-    Some(variable("AWS_SESSION_TOKEN").into_iter().fold(builder, AmazonS3Builder::with_token))
+    Some(Login::Keys {
+        id: variable("AWS_ACCESS_KEY_ID")?,
+        secret: variable("AWS_SECRET_ACCESS_KEY")?,
+        session_token: variable("AWS_SESSION_TOKEN"),
+    })
 }
 
 fn format(config: &Config) -> Result<Format, Error> {

@@ -1,20 +1,28 @@
-//! Opens the store. S3 has no default endpoint, and the machine's own credentials are used only on request.
+//! Turns the sink's settings into those of `klamm-remote`, which opens the store. S3 has no default endpoint, and the
+//! machine's own credentials are used only on request.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use futures_util::future::BoxFuture;
 use klamm_connect_api::config::{Config, ConfigDef, Setting};
 use klamm_connect_api::{Context, Error};
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
-use object_store::client::{HttpClient, HttpConnector, HttpError, HttpRequest, HttpResponse, HttpService};
-use object_store::local::LocalFileSystem;
+use klamm_remote::{OpenError, Place};
+use object_store::ObjectStore;
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;
-use object_store::{ClientOptions, ObjectStore, RetryConfig};
 
 use crate::choice::given;
-use crate::limits::STORE_WAIT_MAX;
+use crate::limits::REQUEST_TIMEOUT;
+
+/// How the sink logs in to S3.
+pub(super) enum Login {
+    /// The worker's `AWS_` variables, or else the machine's role.
+    Instance,
+    Keys {
+        id: String,
+        secret: String,
+        session_token: Option<String>,
+    },
+}
 
 pub(super) enum Location {
     Folder(String),
@@ -54,9 +62,9 @@ impl Location {
             Some(("file", path)) => Ok(Self::Folder(path.to_owned())),
             Some(("s3", path)) => {
                 let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
-                let builder = login(config)?.ok_or_else(no_login)?;
+                let login = login(config)?.ok_or_else(no_login)?;
                 let endpoint = ("s3.endpoint", given(config, "s3.endpoint")?.unwrap_or_default());
-                Self::bucket(config, builder, endpoint, ("store.url", bucket), prefix.into())
+                Self::bucket(config, login, endpoint, ("store.url", bucket), prefix.into())
             }
             Some(_) => Err(Error::config("store.url must be s3://BUCKET/PREFIX or a local folder")),
         }
@@ -65,7 +73,7 @@ impl Location {
     /// The endpoint and the bucket come with the names of their settings.
     pub(super) fn bucket(
         config: &Config,
-        builder: AmazonS3Builder,
+        login: Login,
         (endpoint_setting, endpoint): (&str, String),
         (bucket_setting, bucket): (&str, &str),
         prefix: Path,
@@ -78,34 +86,24 @@ impl Location {
         if bucket.is_empty() || bucket != crate::names::topic_name(bucket) {
             return Err(Error::config(format!("{bucket_setting} has no valid bucket name")));
         }
-        let builder = builder.with_region(config.get::<String>("s3.region")?);
-        // The client panics at its first request if one of these does not fit into a header.
-        for (name, key) in [
-            ("the access key id", AmazonS3ConfigKey::AccessKeyId),
-            ("the session token", AmazonS3ConfigKey::Token),
-            ("s3.region", AmazonS3ConfigKey::Region),
-        ] {
-            if builder.get_config_value(&key).is_some_and(|it| !it.chars().all(|c| matches!(c, ' '..='~'))) {
-                let fault = "has a control character or a character outside ASCII";
-                return Err(Error::config(format!("{name} {fault}")));
+        let unusable =
+            |error: OpenError| Error::config(format!("{bucket_setting} cannot be used: {}", error.reason()));
+        let mut remote = klamm_remote::settings([]).map_err(unusable)?;
+        remote.endpoint = Some(endpoint.into());
+        remote.region = Some(config.get("s3.region")?);
+        remote.ca_file = config.get("connection.ca.file")?;
+        remote.request_timeout_ms = REQUEST_TIMEOUT.as_millis() as i64;
+        let mut options = Vec::new();
+        match &login {
+            Login::Instance => remote.credentials_from_environment = true,
+            Login::Keys { id, secret, session_token } => {
+                remote.access_key_id = Some(id.clone());
+                remote.secret_access_key = Some(secret.clone());
+                options.extend(session_token.as_deref().map(|token| ("aws_session_token", token)));
             }
         }
-        let store = builder
-            .with_config(AmazonS3ConfigKey::S3Endpoint, endpoint)
-            .with_bucket_name(bucket)
-            // Not every compatible service has the bulk request.
-            .with_disable_bulk_delete(true)
-            .with_retry(RetryConfig {
-                max_retries: 5,
-                retry_timeout: Duration::from_secs(30),
-                ..RetryConfig::default()
-            })
-            .with_http_connector(OwnClient(HttpClient::new(crate::http::client(config)?)))
-            .build();
-        Ok(Self::Bucket(Arc::new(PrefixStore::new(
-            store.context(format!("{bucket_setting} cannot be used"))?,
-            prefix,
-        ))))
+        let place = Place::open(&format!("s3://{bucket}"), &remote, &options).map_err(unusable)?;
+        Ok(Self::Bucket(Arc::new(PrefixStore::new(place.objects().clone(), prefix))))
     }
 
     /// Lists a bucket's journals, which needs the bucket and the login. A folder is made when the task starts.
@@ -124,19 +122,21 @@ impl Location {
             Self::Folder(path) => {
                 let failed = format!("could not open the folder {path}");
                 tokio::fs::create_dir_all(&path).await.context(&failed)?;
-                Ok(Arc::new(LocalFileSystem::new_with_prefix(path).context(failed)?.with_fsync(true)))
+                let place = Place::open_folder(path.as_ref());
+                Ok(place
+                    .map_err(|error| Error::new(format!("{failed}: {}", error.reason())))?
+                    .objects()
+                    .clone())
             }
         }
     }
 }
 
-/// Returns a builder with the credentials that the settings ask for; `None` if they have none.
-pub(super) fn login(config: &Config) -> Result<Option<AmazonS3Builder>, Error> {
+/// Returns the credentials that the settings ask for; `None` if they have none.
+pub(super) fn login(config: &Config) -> Result<Option<Login>, Error> {
     Ok(match (given(config, "aws.access.key.id")?, given(config, "aws.secret.access.key")?) {
-        _ if config.get::<String>("s3.credentials")? == "instance" => Some(AmazonS3Builder::from_env()),
-        (Some(key), Some(secret)) => {
-            Some(AmazonS3Builder::new().with_access_key_id(key).with_secret_access_key(secret))
-        }
+        _ if config.get::<String>("s3.credentials")? == "instance" => Some(Login::Instance),
+        (Some(id), Some(secret)) => Some(Login::Keys { id, secret, session_token: None }),
         (None, None) => None,
         _ => return Err(no_login()),
     })
@@ -144,32 +144,4 @@ pub(super) fn login(config: &Config) -> Result<Option<AmazonS3Builder>, Error> {
 
 pub(super) fn no_login() -> Error {
     Error::config("aws.access.key.id and aws.secret.access.key are needed, unless s3.credentials=instance")
-}
-
-#[derive(Debug, Clone)]
-struct OwnClient(HttpClient);
-
-impl HttpConnector for OwnClient {
-    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(self.clone()))
-    }
-}
-
-impl HttpService for OwnClient {
-    /// The store's retries know no `Retry-After`, so a refusal is held back for that time.
-    fn call<'s: 'f, 'f>(&'s self, request: HttpRequest) -> BoxFuture<'f, Result<HttpResponse, HttpError>> {
-        Box::pin(async move {
-            let response = self.0.execute(request).await?;
-            if let Some(wait) =
-                crate::http::retry_after(response.headers()).filter(|_| !response.status().is_success())
-            {
-                tracing::warn!(
-                    "the object store answered {} and asks to wait for {wait:?}",
-                    response.status()
-                );
-                tokio::time::sleep(wait.min(STORE_WAIT_MAX)).await;
-            }
-            Ok(response)
-        })
-    }
 }

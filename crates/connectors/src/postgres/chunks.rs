@@ -152,7 +152,15 @@ impl<'c> Chunks<'c> {
             rows: capture.common.chunk_rows,
         });
         capture.warnings.clear(&subject);
-        match reading.next(capture, lookup, shared, &job, &subject).await {
+        let impatient = async {
+            // Queries of the catalog lock the table too. After an error the connection is dropped with its setting.
+            let timeout_ms = CHUNK_LOCK_TIMEOUT.as_millis();
+            lookup.connection().await?.query(&format!("SET lock_timeout = {timeout_ms}")).await?;
+            let open = reading.next(capture, lookup, shared, &job, &subject).await?;
+            lookup.connection().await?.query("RESET lock_timeout").await?;
+            Ok::<_, Error>(open)
+        };
+        match impatient.await {
             Ok(None) => self.due = Instant::now() + WAIT,
             Ok(open) => self.open = open,
             Err(error) => {
@@ -224,9 +232,7 @@ impl<'c> Reading<'c> {
             return Err(Error::new("its filter has a semicolon; send the signal stop-snapshot"));
         }
         let select = published.select(table, job.filter.as_deref(), Some(&after));
-        connection
-            .query(&format!("BEGIN READ ONLY; SET LOCAL lock_timeout = {}", CHUNK_LOCK_TIMEOUT.as_millis()))
-            .await?;
+        connection.query("BEGIN READ ONLY").await?;
         connection.start(&format!("{select} LIMIT {}", self.rows)).await?;
         let origin = Origin::of_snapshot(0, None, Phase::Incremental);
         let (mut rows, mut records, mut bytes, mut count) = (Vec::new(), Vec::new(), 0, 0);

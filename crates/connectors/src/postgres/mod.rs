@@ -53,7 +53,7 @@ use self::connection::Connection;
 use self::settings::{Capture, SnapshotMode};
 use self::start::Start;
 use self::stream::Stream;
-use crate::capture::{Style, stall};
+use crate::capture::{Style, stall, with_former_names};
 
 /// `postgres-source`, or with `IS_DEBEZIUM` the same under Debezium's class name.
 pub(crate) struct PostgresSource<const IS_DEBEZIUM: bool>(Capture);
@@ -64,7 +64,8 @@ impl<const IS_DEBEZIUM: bool> PostgresSource<IS_DEBEZIUM> {
 
 impl<const IS_DEBEZIUM: bool> Reader for PostgresSource<IS_DEBEZIUM> {
     fn config() -> ConfigDef {
-        Capture::config(Self::STYLE)
+        let definition = Capture::config(Self::STYLE);
+        if IS_DEBEZIUM { with_former_names(definition) } else { definition }
     }
 
     fn new(config: &Config) -> Result<Self, Error> {

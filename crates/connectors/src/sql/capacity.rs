@@ -11,6 +11,8 @@ pub(super) enum Capacity {
     Integer,
     /// Digits after the point.
     Scale(i64),
+    /// MySQL's `FLOAT(7,4)`, which stores the float that is nearest to a number with these digits after the point.
+    ScaledFloat32(i64),
     Float32,
     Float64,
     /// SQLite makes a double of a number that is no integer of 64 bits.
@@ -41,7 +43,8 @@ impl Capacity {
             ("tinyint" | "smallint" | "mediumint" | "int" | "integer" | "bigint" | "year", _) => {
                 Self::Integer
             }
-            ("numeric" | "decimal" | "float" | "double", [_, scale]) => Self::Scale(*scale),
+            ("float", [_, scale]) => Self::ScaledFloat32(*scale),
+            ("numeric" | "decimal" | "double", [_, scale]) => Self::Scale(*scale),
             ("numeric" | "decimal", [_]) => Self::Scale(0),
             ("real" | "float", _) => Self::Float32,
             ("double", _) => Self::Float64,
@@ -89,6 +92,13 @@ impl Capacity {
         match (self, Clock::find(text)) {
             (Self::Integer, _) => number(&|digits| digits.scale() <= 0),
             (Self::Scale(scale), _) => number(&|digits| digits.scale() <= scale || !has_count(text)),
+            (Self::ScaledFloat32(scale), _) => {
+                // Change capture sends the stored float with all its digits.
+                let stored =
+                    |number: f64| format!("{number:.*}", scale.max(0) as usize).parse::<f32>().map(f64::from);
+                Self::Scale(scale).changes_text(text)
+                    && !text.parse().is_ok_and(|number| stored(number) == Ok(number))
+            }
             (Self::Float32, _) => number(&Digits::fits_f32),
             (Self::Float64, _) => number(&Digits::fits_f64),
             (Self::IntegerOrFloat64, _) => text.parse::<i64>().is_err() && number(&Digits::fits_f64),
@@ -150,6 +160,7 @@ mod tests {
                 "E'2024-01-01 17:30:00+02'",
                 "E'2024-01-01 17:30:00.1234567'",
             ),
+            (MySql, "float(7,4)", "1.100000023841858", "1.10002"),
             (MySql, "int(11) unsigned", "2.0", "1.5"),
             (MySql, "datetime", "'2024-01-01T17:30:00.000000'", "'2024-01-01T17:30:00.999000'"),
             (MySql, "time(6)", "'-100:30:00'", "'2024-01-01T17:30:00'"),

@@ -190,3 +190,40 @@ fn an_expanded_payload_loses_no_value() {
         assert_eq!(expand(text), json::to_string(&text.into()));
     }
 }
+
+#[test]
+fn timestamps_are_moved_into_a_zone_as_far_as_the_lists_say() {
+    let time = |kind: Schema, name: &str| kind.optional().named(format!("io.debezium.time.{name}"));
+    let schema = (Schema::structure().optional())
+        .field("zoned", time(Schema::string(), "ZonedTimestamp"))
+        .field("clock", time(Schema::string(), "ZonedTime"))
+        .field("local", time(Schema::int64(), "MicroTimestamp"))
+        .field("none", time(Schema::int64(), "Timestamp").with_default(0i64));
+    let values = vec!["2011-01-11T16:40:30.12Z".into(), "23:00:00Z".into(), 7i64.into(), Value::Null];
+    let (after, source) = (Struct::from_values(&schema, values), row("Source", &[("table", "t".into())]));
+    let envelope = Schema::structure()
+        .named("db.t.Envelope")
+        .field("after", schema)
+        .field("source", source.schema().clone());
+    let event = Struct::from_values(&envelope, vec![after.clone().into(), source.into()]);
+    let converted = |lists: &str| {
+        let record = Record { topic: "db.t".into(), value: event.clone().into(), ..Record::default() };
+        let record = apply("TimezoneConverter", &format!("converted.timezone=+05:30 & {lists}"), record);
+        record.unwrap().unwrap().value.value.field("after").unwrap().as_struct().unwrap().values().to_vec()
+    };
+    let local = Value::from(7 - 19_800_000_000i64);
+    let all = ["2011-01-11T22:10:30.12+05:30".into(), "04:30:00+05:30".into(), local.clone(), Value::Null];
+    for lists in ["", "include.list=source:t", "include.list=topic:other,db.t", "exclude.list=source:other"] {
+        assert_eq!(converted(lists), all, "{lists}");
+    }
+    for lists in ["include.list=source:other", "exclude.list=topic:db.t", "include.list=t:before.local"] {
+        assert_eq!(converted(lists), after.values(), "{lists}");
+    }
+    for lists in ["include.list=source:t:local", "exclude.list=t:zoned,t:after.clock"] {
+        assert_eq!(
+            converted(lists),
+            [&after.values()[..2], &[local.clone(), Value::Null]].concat(),
+            "{lists}"
+        );
+    }
+}

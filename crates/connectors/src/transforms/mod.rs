@@ -6,6 +6,7 @@ mod metadata;
 mod new_record_state;
 mod outbox;
 mod table_router;
+mod timezone;
 
 use std::sync::Once;
 
@@ -13,13 +14,14 @@ use klamm_connect_api::config::{Config, Setting};
 use klamm_connect_api::data::{Schema, Struct, Value};
 use klamm_connect_api::{Error, Plugin, Record, TransformPlugin};
 
-pub(crate) fn plugins() -> [Plugin; 4] {
+pub(crate) fn plugins() -> [Plugin; 5] {
     [
         plugin::<new_record_state::NewRecordState>("ExtractNewRecordState")
             .alias("io.debezium.transforms.UnwrapFromEnvelope"),
         plugin::<table_router::TableRouter<true>>("ByLogicalTableRouter"),
         plugin::<table_router::TableRouter<false>>("ToLogicalTopicRouter"),
         plugin::<outbox::EventRouter>("outbox.EventRouter"),
+        plugin::<timezone::TimezoneConverter>("TimezoneConverter"),
     ]
 }
 

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use klamm_client::{AclOperation, Admin, GroupListing, TopicPartition};
 use klamm_operations::lag::{self, Position};
+use klamm_operations::time::now_ms;
 use tokio::time::Instant;
 
 use crate::limits::{AGES_OF_GROUP_MAX, AGES_OF_SAMPLE_MAX};
 use crate::problem::Result;
-use crate::view::time::now_ms;
 
 /// Consumers that assign their partitions themselves are no members, and commit every 5 s by default.
 const DESERTED_AFTER: Duration = Duration::from_secs(15);

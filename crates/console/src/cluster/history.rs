@@ -3,9 +3,10 @@
 use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet, VecDeque};
 
+use klamm_operations::time::now_ms;
+
 use super::Sample;
 use crate::limits::{HISTORY, SAMPLED_NAMES_MAX, SERIES_POINTS_MAX, SHOWN_NAMES_MAX};
-use crate::view::time::now_ms;
 
 #[derive(Default)]
 pub(crate) struct History {

@@ -12,13 +12,15 @@ use klamm_http::server::Turn;
 use maud::html;
 use tokio::time::{Instant, timeout};
 
-use super::place::Place;
 use super::site::Site;
-use super::{Console, Fields, Visit, address, audit, guard, live, login};
+use super::{guard, live, login};
+use crate::address::Fields;
 use crate::limits::{FORM_BYTES_MAX, LOGIN_FORM_BYTES_MAX, STEP_TIMEOUT};
-use crate::pages;
-use crate::problem::{Problem, Result};
+use crate::problem::{Problem, Result, no_such_page};
 use crate::view::{Page, alert, assets, layout};
+use crate::visit::place::Place;
+use crate::visit::{Console, Visit, audit};
+use crate::{address, pages};
 
 const CALLBACK: &str = "/login/callback";
 
@@ -134,7 +136,7 @@ async fn post(visit: &Visit) -> Response {
 }
 
 async fn change(visit: &Visit) -> Result<String> {
-    let (action, call) = pages::change(visit).ok_or_else(pages::no_such_page)?;
+    let (action, call) = pages::change(visit).ok_or_else(no_such_page)?;
     let change = audit::Change::begin(visit, action);
     let outcome = match visit.console.config.is_read_only {
         true => Err(Problem::forbidden("This console is read-only.")),

@@ -11,13 +11,13 @@ use axum::response::{IntoResponse, Response, Sse};
 use maud::Markup;
 use tokio::time::Instant;
 
-use super::Visit;
-use super::place::Place;
-use super::sessions::Token;
 use crate::pages;
 use crate::problem::Result;
 use crate::records::Tail;
-use crate::view::text::without_controls;
+use crate::text::without_controls;
+use crate::visit::Visit;
+use crate::visit::place::Place;
+use crate::visit::sessions::Token;
 
 struct Live {
     visit: Visit,

@@ -7,16 +7,15 @@ use axum::response::{AppendHeaders, IntoResponse, Redirect, Response};
 use maud::html;
 use reqwest::Url;
 
-use super::address::segments;
 use super::guard::header;
-use super::sessions::{Token, random};
 use super::site::Site;
-use super::{Console, Fields, audit, path};
+use crate::address::{Fields, path, segments};
 use crate::limits::{LOGIN_NEXT_BYTES_MAX, LOGIN_TIME_MAX};
 use crate::openid::{self, Attempt};
-use crate::pages::no_such_page;
-use crate::problem::{Problem, Result};
+use crate::problem::{Problem, Result, no_such_page};
 use crate::view::{alert, form, layout};
+use crate::visit::sessions::{Token, cookie, random};
+use crate::visit::{Console, audit};
 
 pub(super) fn form(console: &Console, fields: &Fields, next: &str, problem: Option<&Problem>) -> Response {
     let body = html! {
@@ -123,12 +122,6 @@ pub(super) async fn log_out(site: &Site, request: &Parts) -> Response {
         }
     }
     (AppendHeaders(cookies), onward.map_or_else(|| Redirect::to("/").into_response(), leave)).into_response()
-}
-
-pub(super) fn cookie(request: &Parts, name: &str) -> Option<String> {
-    let cookies = String::from_utf8_lossy(request.headers.get("cookie")?.as_bytes());
-    let mut pairs = cookies.split(';').filter_map(|cookie| cookie.trim().split_once('='));
-    Some(pairs.find(|(known, _)| *known == name)?.1.to_owned())
 }
 
 /// Browsers apply the page's policy on forms to a redirect too, so a page leads on to the provider.

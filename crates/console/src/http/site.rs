@@ -7,11 +7,12 @@ use klamm_http::server::Bodies;
 use reqwest::Url;
 use tokio::sync::Semaphore;
 
-use super::place::{Place, public_url, split_cluster};
-use super::sessions::Sessions;
-use super::{Console, guard};
+use super::guard;
 use crate::connect::Connect;
 use crate::limits::{EXPORTS_MAX, SEARCHES_MAX, TAILS_MAX};
+use crate::visit::Console;
+use crate::visit::place::{Place, public_url, split_cluster};
+use crate::visit::sessions::Sessions;
 use crate::{Config, ServerError};
 
 pub(super) struct Site {

@@ -6,15 +6,15 @@ use klamm_filter::{Json, Part, Path};
 use klamm_registry::{KEY_HEADER, VALUE_HEADER};
 
 use super::rules::{Rule, plain};
+use crate::dead_letter;
 use crate::limits::{EMBEDDED_JSON_DEPTH_MAX, WAY_NAMES_MAX};
-use crate::records::dead_letter;
 
 /// Stands in the place of hidden data.
 pub(crate) const MASKED: &str = "[masked]";
 
 /// The default hides nothing.
 #[derive(Clone, Default)]
-pub(crate) struct Mask(pub(super) Vec<Arc<Rule>>);
+pub(crate) struct Mask(pub(crate) Vec<Arc<Rule>>);
 
 impl Mask {
     pub(crate) fn is_empty(&self) -> bool {

@@ -1,4 +1,4 @@
-//! Fields that some visitors must not see: the rules, the visitor's rights, and the hiding itself.
+//! Fields that some visitors must not see: the rules, and the hiding itself.
 //!
 //! A record is masked once, in [`records::Reader`](crate::records::Reader). Pages, searches, the live tail and
 //! exports get only the result, so none of them can tell anything about a masked field.
@@ -8,8 +8,6 @@
 
 mod mask;
 mod rules;
-mod sight;
 
 pub(crate) use self::mask::{MASKED, Mask};
 pub use self::rules::{Masks, MasksError};
-pub(crate) use self::sight::Sight;

@@ -7,7 +7,7 @@ use klamm_config::properties::{self, Property};
 
 /// Rules by which the console masks fields of records. The default has none.
 #[derive(Clone, Debug, Default)]
-pub struct Masks(pub(super) Vec<Arc<Rule>>);
+pub struct Masks(pub(crate) Vec<Arc<Rule>>);
 
 /// Why a file of rules cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -15,8 +15,8 @@ pub struct Masks(pub(super) Vec<Arc<Rule>>);
 pub struct MasksError(String);
 
 #[derive(Debug, Default, PartialEq)]
-pub(super) struct Rule {
-    pub(super) name: String,
+pub(crate) struct Rule {
+    pub(crate) name: String,
     topics: Vec<String>,
     /// Each field as the [`plain`] names on its way; none of them for `*`.
     pub(super) fields: Vec<Vec<String>>,
@@ -78,7 +78,7 @@ impl Rule {
         Ok(())
     }
 
-    pub(super) fn covers(&self, topic: &str) -> bool {
+    pub(crate) fn covers(&self, topic: &str) -> bool {
         self.topics.iter().any(|pattern| fits(pattern, topic))
     }
 

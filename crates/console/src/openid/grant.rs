@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use klamm_net::HeldToken;
+use klamm_operations::time::now_ms;
 use klamm_security::sasl::oauthbearer::{expiry_ms, text_claim};
 use serde_json::Value;
 use tokio::time::Instant;
@@ -10,7 +11,6 @@ use tokio::time::Instant;
 use super::refused;
 use crate::limits::{SESSION_LIFE, TOKEN_LIFE_ASSUMED};
 use crate::problem::Result;
-use crate::view::time::now_ms;
 
 pub(crate) struct Grant {
     /// The user's lasting id at the provider.

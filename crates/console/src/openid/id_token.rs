@@ -2,13 +2,13 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use klamm_operations::time::now_ms;
 use klamm_security::sasl::oauthbearer::Jwks;
 use klamm_security::sasl::oauthbearer::signed::SignedPolicy;
 use serde_json::Value;
 
 use super::refused;
 use crate::problem::Result;
-use crate::view::time::now_ms;
 
 /// The provider and the console, as ID tokens must name them.
 pub(super) struct Parties<'a> {

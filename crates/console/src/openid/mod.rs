@@ -24,7 +24,7 @@ pub(crate) use self::grant::Grant;
 use self::id_token::Parties;
 use crate::limits::{CALL_TIMEOUT, DISCOVERY_LIFE, PROVIDER_ANSWER_BYTES_MAX};
 use crate::problem::{Problem, Result};
-use crate::view::text::cut;
+use crate::text::cut;
 use crate::{OpenId, ServerError};
 
 /// The parameters of the authorization request that the console sets itself.

@@ -6,11 +6,13 @@ use klamm_client::{
 use maud::{Markup, html};
 
 use super::done;
-use crate::http::{Fields, Visit};
+use crate::address::Fields;
 use crate::problem::{Problem, Result, only};
+use crate::text;
 use crate::view::listing::Listing;
 use crate::view::table::Column::{Action, Long, Short};
-use crate::view::{Page, Tone, badge, empty, form, text};
+use crate::view::{Page, Tone, badge, empty, form};
+use crate::visit::Visit;
 
 pub(super) async fn list(visit: &Visit) -> Result<Page> {
     let mut acls = match visit.cluster.admin.describe_acls(&AclFilter::default()).await {

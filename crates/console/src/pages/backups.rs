@@ -5,11 +5,11 @@ use klamm_operations::backups::{self, State};
 use maud::html;
 
 use super::facts::{BRIEF, pending};
-use crate::http::Visit;
 use crate::problem::{Problem, Result};
-use crate::view::text::{self, count, known, size};
+use crate::text::{self, count, known, size};
 use crate::view::time::{ago, duration, now_ms};
 use crate::view::{Page, Tone, badge, empty, facts, live, section};
+use crate::visit::Visit;
 
 pub(super) async fn list(visit: &Visit) -> Result<Page> {
     let rights = visit.cluster.admin.authorized_operations_on_names(&[backups::TOPIC.to_owned()]).await?;

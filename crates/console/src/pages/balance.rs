@@ -6,12 +6,12 @@ use klamm_operations::moves;
 use maud::{Markup, html};
 
 use super::facts::{BRIEF, LASTING, pending};
-use crate::http::Visit;
 use crate::problem::Result;
+use crate::text::{count, list, size};
 use crate::view::listing::Listing;
 use crate::view::table::Column::{Long, Number, Short};
-use crate::view::text::{count, list, size};
 use crate::view::{Page, broker_link, empty, link, live, section};
+use crate::visit::Visit;
 
 pub(super) async fn plan(visit: &Visit) -> Result<Page> {
     visit.require(AclOperation::Describe).await?;

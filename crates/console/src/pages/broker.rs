@@ -6,14 +6,14 @@ use maud::{Markup, html};
 use super::health::{Census, Health};
 use super::settings;
 use crate::cluster::Sample;
-use crate::http::Visit;
 use crate::problem::{Problem, Result};
+use crate::text::{count, known, per_second, size};
 use crate::view::chart::{COLLECTING, chart};
 use crate::view::listing::Listing;
 use crate::view::table::Column::{Long, Number, Short};
 use crate::view::table::{cells, table};
-use crate::view::text::{count, known, per_second, size};
 use crate::view::{Page, Tone, alert, badge, broker_link, empty, link, live, section};
+use crate::visit::Visit;
 
 pub(super) async fn list(visit: &Visit) -> Result<Page> {
     let (cluster, topics, sample) = tokio::join!(

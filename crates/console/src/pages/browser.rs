@@ -4,14 +4,15 @@ use klamm_client::{Topic, TopicPartition};
 use klamm_filter::Path;
 use maud::{Markup, html};
 
-use crate::http::{Visit, path};
+use crate::address::path;
 use crate::limits::{COLUMNS_MAX, PAGE_ROWS};
 use crate::masks::Mask;
 use crate::problem::Result;
 use crate::records::{Found, News, Row, columns, search};
-use crate::view::text::{count, list, plural};
+use crate::text::{count, list, plural};
 use crate::view::time::date_time;
 use crate::view::{empty, form};
+use crate::visit::Visit;
 
 const STARTS: [(&str, &str); 4] =
     [("", "Newest"), ("oldest", "Oldest"), ("offset", "Offset"), ("time", "Time")];

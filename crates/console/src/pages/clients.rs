@@ -6,12 +6,13 @@ use maud::{Markup, html};
 
 use super::done;
 use super::facts::{gaps, pending};
-use crate::http::{Fields, Visit};
+use crate::address::Fields;
 use crate::problem::{Problem, Result};
+use crate::text::{self, compact, known, per_second};
 use crate::view::listing::Listing;
 use crate::view::table::Column::{Action, Long, Number};
-use crate::view::text::{self, compact, known, per_second};
 use crate::view::{Page, empty, form, live};
+use crate::visit::Visit;
 
 /// Stands for everybody without a quota of their own, as in Kafka's tools.
 const DEFAULT: &str = "<default>";

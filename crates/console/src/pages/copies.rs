@@ -9,13 +9,13 @@ use maud::{Markup, html};
 
 use super::facts::{self, BRIEF, pending};
 use crate::cluster::{TopicSample, View, led_partitions, list_offsets};
-use crate::http::Visit;
 use crate::problem::Result;
+use crate::text::{self, count, known, plural, size};
 use crate::view::listing::Listing;
 use crate::view::table::Column::{Long, Number, Short};
-use crate::view::text::{self, count, known, plural, size};
 use crate::view::time::{ago, duration, now_ms};
 use crate::view::{Page, Tone, badge, empty, facts, link, live, section, state};
+use crate::visit::Visit;
 
 /// A tiered topic's offsets, by where their records are.
 struct Tier {

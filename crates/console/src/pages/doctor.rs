@@ -5,9 +5,9 @@ use klamm_operations::doctor::{self, Options, Severity};
 use maud::html;
 
 use super::facts::{LASTING, pending};
-use crate::http::Visit;
 use crate::problem::Result;
 use crate::view::{Page, Tone, badge, empty, live, section};
+use crate::visit::Visit;
 
 pub(super) async fn show(visit: &Visit) -> Result<Page> {
     visit.require(AclOperation::Describe).await?;

@@ -4,13 +4,13 @@ use klamm_operations::nodes::{self, Event};
 use maud::{Markup, html};
 
 use super::facts::{self, gaps, pending};
-use crate::http::Visit;
 use crate::problem::Result;
+use crate::text::cut;
 use crate::view::listing::Listing;
 use crate::view::table::Column::{Long, Short};
-use crate::view::text::cut;
 use crate::view::time::{ago, date_time};
 use crate::view::{Page, Tone, badge, broker_link, empty, form, live};
+use crate::visit::Visit;
 
 pub(super) async fn list(visit: &Visit) -> Result<Page> {
     let fields = &visit.fields;

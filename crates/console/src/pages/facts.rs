@@ -12,10 +12,10 @@ use maud::{Markup, html};
 use reqwest::Method;
 
 use crate::connect::{items, text};
-use crate::http::Visit;
 use crate::limits::{CONNECT_CALLS_MAX, MAPPED_CONNECTORS_MAX};
 use crate::problem::Result;
 use crate::view::empty;
+use crate::visit::Visit;
 
 pub(super) const BRIEF: Duration = Duration::from_secs(1);
 pub(super) const LASTING: Duration = Duration::from_secs(15);

@@ -8,16 +8,17 @@ use klamm_operations::offsets::GroupOffsets;
 use maud::{Markup, html};
 
 use super::{browser, done};
+use crate::address::path;
 use crate::cluster::{GroupFault, Sample, led_partitions, list_offsets};
-use crate::http::{Visit, path};
 use crate::limits::CALL_PARTITIONS_MAX;
 use crate::problem::{Result, only};
+use crate::text::{self, compact, count, known};
 use crate::view::chart::{COLLECTING, chart, sparkline};
 use crate::view::listing::Listing;
 use crate::view::table::Column::{Long, Number, Short};
-use crate::view::text::{self, compact, count, known};
 use crate::view::time::duration;
 use crate::view::{Page, Tone, badge, broker_link, empty, facts, form, link, live, section, state};
+use crate::visit::Visit;
 
 /// A partition that a group has an offset for, or has assigned.
 struct Position<'g> {

@@ -12,7 +12,7 @@ use super::facts::Connectors;
 use super::groups;
 use crate::cluster::{GroupFault, Sample};
 use crate::problem::Result;
-use crate::view::text::plural;
+use crate::text::plural;
 use crate::view::{Tone, badge};
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

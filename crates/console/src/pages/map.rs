@@ -6,13 +6,14 @@ use maud::html;
 
 use super::facts::{self, Connector};
 use super::{groups, topics};
+use crate::address::{Fields, path};
 use crate::cluster::Sample;
-use crate::http::{Fields, Visit, path};
 use crate::limits::{MAP_NEIGHBOURS_MAX, MAP_TOPICS_MAX};
 use crate::problem::Result;
+use crate::text::{compact, count, known, per_second};
 use crate::view::flow::{self, Node};
-use crate::view::text::{compact, count, known, per_second};
 use crate::view::{Page, Tone, empty, form, live};
+use crate::visit::Visit;
 
 /// A writer or reader, with the names of its topics and the records per second of each.
 type Party<'a> = (Node, BTreeMap<&'a str, f64>);

@@ -34,9 +34,10 @@ use std::time::Duration;
 pub(crate) use self::browser::tail_rows;
 pub use self::routes::{RouteKind, routes};
 pub(crate) use self::routes::{change, check, download, show};
-use crate::http::{Visit, path};
-use crate::problem::{Problem, Result};
+use crate::address::path;
+use crate::problem::Result;
 use crate::view::Page;
+use crate::visit::Visit;
 
 /// A change is acknowledged before every broker has it, and the next page may ask any broker.
 const PROPAGATION_PAUSE: Duration = Duration::from_millis(150);
@@ -49,8 +50,4 @@ pub(crate) async fn settle(visit: &Visit) {
 
 fn done(segments: &[&str], confirmation: &str) -> String {
     format!("{}?done={confirmation}", path(segments))
-}
-
-pub(crate) fn no_such_page() -> Problem {
-    Problem::missing("The console has no page at this address.")
 }

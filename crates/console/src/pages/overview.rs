@@ -9,13 +9,13 @@ use maud::{Markup, html};
 use super::health::Census;
 use super::{broker, groups, topics};
 use crate::cluster::{Sample, View};
-use crate::http::Visit;
 use crate::problem::Result;
+use crate::text::{compact, count, known, size};
 use crate::view::chart::{COLLECTING, chart};
 use crate::view::table::Column::{Long, Number};
 use crate::view::table::{cells, table};
-use crate::view::text::{compact, count, known, size};
 use crate::view::{Page, empty, facts, link, live, section};
+use crate::visit::Visit;
 
 const RANKED: usize = 5;
 

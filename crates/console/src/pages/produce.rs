@@ -7,11 +7,12 @@ use maud::{Markup, html};
 use serde_json::value::RawValue;
 
 use super::done;
-use crate::http::{Visit, path};
+use crate::address::path;
 use crate::limits::{CALL_TIMEOUT, DECOMPRESSED_BYTES_MAX};
 use crate::problem::{Problem, Result};
 use crate::records::read_at;
 use crate::view::form;
+use crate::visit::Visit;
 
 const FORMATS: [(&str, &str); 4] =
     [("", "Text"), ("hex", "Hex bytes"), ("null", "Null"), ("schema", "JSON to latest schema")];

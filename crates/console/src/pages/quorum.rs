@@ -3,14 +3,14 @@
 use klamm_client::{Quorum, QuorumReplica};
 use maud::{Markup, html};
 
-use crate::http::Visit;
 use crate::problem::{Problem, Result};
+use crate::text::{count, known, list};
 use crate::view::listing::Listing;
 use crate::view::table::Column::{Long, Number, Short};
 use crate::view::table::{cells, table};
-use crate::view::text::{count, known, list};
 use crate::view::time::ago;
 use crate::view::{Page, Tone, badge, facts, live, section};
+use crate::visit::Visit;
 
 /// Five times Kafka's default `controller.quorum.fetch.timeout.ms`.
 const SILENCE_MS_MAX: i64 = 10_000;

@@ -7,16 +7,18 @@ use klamm_registry::{Payload, SchemaId};
 use maud::{Markup, html};
 
 use super::{browser, schemas};
-use crate::http::{Visit, path};
+use crate::address::path;
+use crate::dead_letter;
 use crate::limits::SHOWN_BYTES_MAX;
 use crate::masks::Mask;
-use crate::problem::{Problem, Result};
-use crate::records::{Content, Reader, Seen, dead_letter, read_at};
+use crate::problem::{Problem, Result, no_such_page};
+use crate::records::{Content, Reader, Seen, read_at};
+use crate::text::{self, cut, hex_dump, size};
 use crate::view::table::Column::Long;
 use crate::view::table::{Paged, cells};
-use crate::view::text::{self, cut, hex_dump, size};
 use crate::view::time::date_time;
 use crate::view::{Page, facts, json, link, section};
+use crate::visit::Visit;
 
 /// A dump takes five times the space of its bytes.
 const DUMPED_BYTES_MAX: usize = SHOWN_BYTES_MAX / 8;
@@ -67,7 +69,7 @@ pub(super) async fn download(
         return Err(Problem::forbidden("The record is masked for you, so its bytes cannot be downloaded."));
     }
     let bytes = if part == "key" { record.key } else { record.value };
-    let bytes = bytes.ok_or_else(super::no_such_page)?.to_vec();
+    let bytes = bytes.ok_or_else(no_such_page)?.to_vec();
     Ok(([(CONTENT_TYPE, "application/octet-stream"), (CONTENT_DISPOSITION, "attachment")], bytes)
         .into_response())
 }

@@ -8,11 +8,12 @@ use maud::html;
 
 use super::record::{first, place};
 use super::{browser, produce};
-use crate::http::Visit;
+use crate::dead_letter;
 use crate::masks::Mask;
 use crate::problem::{Problem, Result};
-use crate::records::{Reader, dead_letter, read_at};
+use crate::records::{Reader, read_at};
 use crate::view::{Page, form};
+use crate::visit::Visit;
 
 pub(super) async fn show(visit: &Visit, topic: &str, partition: &str, offset: &str) -> Result<Page> {
     let batch = read_at(visit, topic, partition, offset).await?;

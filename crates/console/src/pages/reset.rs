@@ -8,13 +8,13 @@ use klamm_operations::reset::{self, Reset, Target};
 use maud::{Markup, html};
 
 use super::done;
-use crate::http::Visit;
 use crate::limits::CALL_PARTITIONS_MAX;
 use crate::problem::{Problem, Result};
+use crate::text::{self, count, known, plural};
 use crate::view::table::Column::{Long, Number};
 use crate::view::table::{Paged, cells};
-use crate::view::text::{self, count, known, plural};
 use crate::view::{Page, form, link, time};
+use crate::visit::Visit;
 
 const TARGETS: [(&str, &str); 5] = [
     ("earliest", "Earliest"),

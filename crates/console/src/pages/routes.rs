@@ -4,6 +4,7 @@ use axum::response::Response;
 use klamm_net::BoxFuture;
 
 use super::*;
+use crate::problem::no_such_page;
 use crate::records::{Format, export};
 
 /// The handler of an address.

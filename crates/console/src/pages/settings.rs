@@ -7,13 +7,13 @@ use maud::{Markup, html};
 
 use super::done;
 use crate::connect::HIDDEN;
-use crate::http::Visit;
 use crate::problem::{Result, only};
+use crate::text::{cut, size};
 use crate::view::listing::Listing;
 use crate::view::table::Column::{Action, Long, Short};
-use crate::view::text::{cut, size};
 use crate::view::time::duration;
 use crate::view::{Tone, badge, form};
+use crate::visit::Visit;
 
 /// Settings that come first in the list, after those that the topic sets.
 const EVERYDAY: [&str; 4] = ["cleanup.policy", "max.message.bytes", "retention.bytes", "retention.ms"];

@@ -4,15 +4,16 @@ use klamm_client::{StreamsApplication, StreamsThread};
 use maud::{Markup, html};
 
 use super::groups;
+use crate::address::path;
 use crate::cluster::Sample;
-use crate::http::{Visit, path};
 use crate::problem::Result;
+use crate::text::{self, compact, count, known, plural};
 use crate::view::diagram::{Diagram, Node};
 use crate::view::listing::Listing;
 use crate::view::table::Column::{Long, Number, Short};
 use crate::view::table::{Paged, cells};
-use crate::view::text::{self, compact, count, known, plural};
 use crate::view::{Page, empty, facts, form, link, live, section, state};
+use crate::visit::Visit;
 
 pub(super) async fn list(visit: &Visit) -> Result<Page> {
     // Brokers before Kafka 3.8 cannot filter by type.

@@ -5,15 +5,16 @@ use maud::{Markup, html};
 
 use super::health::Health;
 use super::topics::replication_factor;
-use super::{browser, copies, done, no_such_page, produce, settings};
+use super::{browser, copies, done, produce, settings};
+use crate::address::path;
 use crate::cluster::{Sample, TopicSample, led_partitions, list_offsets};
-use crate::http::{Visit, path};
-use crate::problem::{Problem, Result, only};
+use crate::problem::{Problem, Result, no_such_page, only};
+use crate::text::{compact, count, known, list, plural, size};
 use crate::view::chart::{COLLECTING, chart};
 use crate::view::listing::Listing;
 use crate::view::table::Column::{Long, Number, Short};
-use crate::view::text::{compact, count, known, list, plural, size};
 use crate::view::{Page, empty, form, link, live};
+use crate::visit::Visit;
 
 const TABS: [(&str, &str); 5] = [
     ("", "Records"),

@@ -6,15 +6,15 @@ use maud::{Markup, html};
 use super::health::Health;
 use super::{PROPAGATION_PAUSE, done, facts, settings};
 use crate::cluster::{Sample, TopicSample};
-use crate::http::Visit;
 use crate::limits::CALL_TIMEOUT;
 use crate::problem::{Result, only};
+use crate::text::{compact, count, known, size};
 use crate::view::chart::sparkline;
 use crate::view::listing::Listing;
 use crate::view::table::Column::{Long, Number};
-use crate::view::text::{compact, count, known, size};
 use crate::view::time::duration;
 use crate::view::{Page, Tone, badge, empty, form, link, live};
+use crate::visit::Visit;
 
 const EXAMPLE: &str = "retention.ms=7d\ncleanup.policy=compact";
 const KINDS: [(&str, &str); 3] = [("", "Regular"), ("all", "Also internal"), ("unhealthy", "Unhealthy")];

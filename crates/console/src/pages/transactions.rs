@@ -4,14 +4,14 @@ use klamm_client::TransactionFilter;
 use maud::html;
 
 use super::{browser, done};
-use crate::http::Visit;
 use crate::problem::{Problem, Result};
+use crate::text::{self, known};
 use crate::view::listing::Listing;
 use crate::view::table::Column::{Long, Number, Short};
 use crate::view::table::{Paged, cells};
-use crate::view::text::{self, known};
 use crate::view::time::{ago, duration};
 use crate::view::{Page, broker_link, empty, facts, form, link, live, section, state};
+use crate::visit::Visit;
 
 const OPEN: &str = "Ongoing";
 

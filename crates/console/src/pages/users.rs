@@ -4,11 +4,13 @@ use klamm_client::{ScramCredentialInfo, ScramMechanism};
 use maud::{Markup, html};
 
 use super::done;
-use crate::http::{Fields, Visit};
+use crate::address::Fields;
 use crate::problem::{Problem, Result};
+use crate::text;
 use crate::view::listing::Listing;
 use crate::view::table::Column::{Action, Long, Short};
-use crate::view::{Page, empty, form, text};
+use crate::view::{Page, empty, form};
+use crate::visit::Visit;
 
 /// The default of Kafka's tools.
 const ITERATIONS: u32 = 4096;

@@ -9,7 +9,7 @@ use crate::limits::{
     CALL_TIMEOUT, DECODED_BYTES_MAX, DECODED_MEMORY_MAX, PREVIEW_BYTES, UNKNOWN_SCHEMAS_MAX,
 };
 use crate::masks::MASKED;
-use crate::view::text::{cut, hex};
+use crate::text::{binary_integer, cut, hex};
 
 pub(crate) enum Content<'r> {
     Null,
@@ -68,8 +68,7 @@ impl<'r> Content<'r> {
     /// Returns the number that Kafka's integer or long serializer would have written as these bytes.
     pub(crate) fn integer(&self) -> Option<i64> {
         let Self::Bytes(bytes, _) = *self else { return None };
-        let short = bytes.try_into().map(|bytes| i32::from_be_bytes(bytes).into());
-        bytes.try_into().map(i64::from_be_bytes).or(short).ok()
+        binary_integer(bytes)
     }
 
     /// Returns the reason if the data names a schema and could not be decoded with it.

@@ -20,15 +20,15 @@ use tokio::time::{Instant, timeout};
 use super::query::{Query, selected};
 use super::reader::Seen;
 use super::{Content, SHORT_WAIT_MS, consumer, csv, oversize_note};
-use crate::http::Visit;
 use crate::limits::{
     EXPORT_BATCH_BYTES_MAX, EXPORT_PIECE_BYTES, EXPORT_TIME, EXPORTS_MAX, FILTER_STEP, HEADERS_MAX,
     STEP_TIMEOUT,
 };
 use crate::masks::MASKED;
 use crate::problem::{Problem, Result};
-use crate::view::text::count;
+use crate::text::count;
 use crate::view::time::date_time;
+use crate::visit::Visit;
 
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Format {

@@ -2,11 +2,11 @@
 
 mod content;
 mod csv;
-pub(crate) mod dead_letter;
 mod export;
 mod query;
 mod reader;
 mod search;
+mod sight;
 mod tail;
 
 use klamm_client::{
@@ -19,10 +19,11 @@ pub(crate) use self::export::{Format, export};
 pub(crate) use self::query::{Row, columns, partitions};
 pub(crate) use self::reader::{Reader, Seen};
 pub(crate) use self::search::{Found, search};
+pub(crate) use self::sight::Sight;
 pub(crate) use self::tail::{News, Tail};
-use crate::http::Visit;
 use crate::limits::{DECOMPRESSED_BYTES_MAX, FETCH_BYTES_MAX};
 use crate::problem::{Problem, Result};
+use crate::visit::Visit;
 
 /// The fetch wait of a consumer that reads only existing records. A seek waits for the fetch in flight.
 const SHORT_WAIT_MS: i32 = 5;

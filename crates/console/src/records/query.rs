@@ -10,13 +10,14 @@ use maud::{Markup, html};
 use regex::bytes::{Regex, RegexBuilder};
 
 use super::{Content, Reader, Seen};
+use crate::address::Fields;
 use crate::cluster::Offsets;
-use crate::http::{Fields, Visit};
 use crate::limits::{COLUMNS_MAX, PREVIEW_BYTES, READ_RECORDS_DEFAULT, SEARCH_PARTITIONS_MAX};
 use crate::masks::{MASKED, Mask};
 use crate::problem::{Problem, Result};
-use crate::view::text::cut;
+use crate::text::cut;
 use crate::view::time;
+use crate::visit::Visit;
 
 pub(super) struct Query {
     pub(super) partitions: Vec<TopicPartition>,

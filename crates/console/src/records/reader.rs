@@ -5,10 +5,11 @@ use klamm_filter::{Part, Path};
 use klamm_registry::Payload;
 
 use super::content::{Content, Decoder};
-use crate::http::Visit;
+use super::sight::Sight;
 use crate::limits::HEADERS_MAX;
-use crate::masks::{MASKED, Mask, Sight};
+use crate::masks::{MASKED, Mask};
 use crate::problem::Result;
+use crate::visit::Visit;
 
 /// Reads the records of one topic for one visitor.
 pub(crate) struct Reader {

@@ -12,10 +12,10 @@ use tokio::time::Instant;
 
 use super::query::{Query, Row, read_cursor, write_cursor};
 use super::{SHORT_WAIT_MS, consumer, oversize_note};
-use crate::http::Visit;
 use crate::limits::{FILTER_STEP, PAGE_ROWS, SEARCH_TIME};
 use crate::masks::Mask;
 use crate::problem::Result;
+use crate::visit::Visit;
 
 /// The first window is small, since records may be huge and partitions many.
 const WINDOW_FIRST: i64 = 4;

@@ -11,9 +11,9 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use super::query::{Query, Row, read_cursor, write_cursor};
 use super::{consumer, oversize_note};
 use crate::cluster::Offsets;
-use crate::http::Visit;
 use crate::limits::{PAGE_ROWS, TAIL_BYTES_MAX, TAIL_INTERVAL, TAILS_MAX};
 use crate::problem::{Problem, Result};
+use crate::visit::Visit;
 
 pub(crate) struct Tail {
     query: Query,

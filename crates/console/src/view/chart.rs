@@ -2,9 +2,9 @@
 
 use maud::{Markup, html};
 
-use super::text::known;
 use super::time::clock;
 use crate::cluster::Series;
+use crate::text::known;
 
 pub(crate) const COLLECTING: &str = "Collecting samples…";
 const SPARKLINE_POINTS_MAX: usize = 30;

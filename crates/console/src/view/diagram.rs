@@ -3,8 +3,8 @@
 use maud::{Markup, html};
 
 use super::empty;
-use super::text::cut;
 use crate::limits::DIAGRAM_NODES_MAX;
+use crate::text::cut;
 
 const WIDTH: usize = 250;
 const HEIGHT: usize = 52;

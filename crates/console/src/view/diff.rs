@@ -2,8 +2,8 @@
 
 use maud::{Markup, html};
 
-use super::text::{cut, plural};
 use crate::limits::{DIFF_PAIRS_MAX, SCHEMA_LINES_MAX, SHOWN_BYTES_MAX};
+use crate::text::{cut, plural};
 
 /// Unchanged lines that are shown around a change.
 const CONTEXT_LINES: usize = 3;

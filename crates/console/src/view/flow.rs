@@ -4,7 +4,7 @@
 use maud::{Markup, html};
 
 use super::Tone;
-use super::text::name;
+use crate::text::name;
 
 /// The height of a row in pixels, as the style sheet has it.
 const ROW: usize = 60;

@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 
-use crate::http::Fields;
+use crate::address::Fields;
 
 pub(crate) fn input(fields: &Fields, name: &str, label: &str, hint: &str) -> Markup {
     html! {

@@ -1,7 +1,7 @@
 //! Indents and colours JSON. It works on the text, so long numbers and repeated names stay as they are.
 
+use klamm_formats::json::{Token, tokens};
 use maud::{Markup, PreEscaped, html};
-use serde_json::value::RawValue;
 
 use crate::limits::SHOWN_BYTES_MAX;
 
@@ -23,40 +23,30 @@ pub(crate) fn indented(text: &str) -> Option<String> {
 
 /// `write` gets each token with its class.
 fn lay_out(text: &str, write: impl Fn(&str, &str) -> String) -> Option<String> {
-    let mut rest = Some(text.trim()).filter(|it| it.starts_with(['{', '[']))?;
-    serde_json::from_str::<&RawValue>(rest).ok()?;
-    let (mut out, mut depth, mut previous) = (String::new(), 0, "");
-    while !rest.is_empty() {
-        let token = &rest[..token_length(rest)];
-        rest = rest[token.len()..].trim_start();
-        let (has_opened, closes) = (matches!(previous, "{" | "["), matches!(token, "}" | "]"));
+    let text = Some(text.trim()).filter(|text| text.starts_with(['{', '[']))?;
+    let (mut out, mut depth, mut previous) = (String::new(), 0, None);
+    let laid_out = tokens(text, &mut |token, spelling| {
+        let has_opened = matches!(previous, Some(Token::BeginArray | Token::BeginObject));
+        let closes = token == Token::End;
+        let is_further_item = !has_opened && !closes && !matches!(previous, None | Some(Token::Name { .. }));
         depth = depth + usize::from(has_opened) - usize::from(closes);
-        if previous == "," || has_opened != closes {
+        if is_further_item {
+            out.push(',');
+        }
+        // An empty array or object stays on one line.
+        if is_further_item || has_opened != closes {
             out.push('\n');
             out.push_str(&"  ".repeat(depth.min(INDENT_LEVELS_MAX)));
         }
         out.push_str(&match token {
-            "{" | "}" | "[" | "]" | "," => write("", token),
-            ":" => write("", ": "),
-            _ if rest.starts_with(':') => write("name", token),
-            _ if token.starts_with('"') => write("string", token),
-            _ => write("literal", token),
+            Token::BeginArray | Token::BeginObject | Token::End => write("", spelling),
+            Token::Name { .. } => write("name", spelling) + ": ",
+            Token::String { .. } => write("string", spelling),
+            Token::Null | Token::Boolean(_) | Token::Number => write("literal", spelling),
         });
-        previous = token;
-    }
-    Some(out)
-}
-
-fn token_length(json: &str) -> usize {
-    let bytes = json.as_bytes();
-    if bytes[0] != b'"' {
-        return bytes.iter().take_while(|byte| !b"{}[],: \t\r\n".contains(byte)).count().max(1);
-    }
-    let mut end = 1;
-    while bytes[end] != b'"' {
-        end += if bytes[end] == b'\\' { 2 } else { 1 };
-    }
-    end + 1
+        previous = Some(token);
+    });
+    laid_out.ok().map(|()| out)
 }
 
 #[cfg(test)]

@@ -3,9 +3,9 @@
 use axum::response::Html;
 use maud::{DOCTYPE, Markup, html};
 
-use super::text::without_controls;
 use super::{Page, alert, assets};
-use crate::http::{Console, Visit};
+use crate::text::without_controls;
+use crate::visit::{Console, Visit};
 
 /// An entry of the menu: the first segment of its path, its label, and the outline of its icon.
 type Section = (&'static str, &'static str, &'static str);

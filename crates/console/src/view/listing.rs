@@ -8,7 +8,7 @@ use std::cmp::Ordering;
 use maud::{Markup, Render, html};
 
 use super::table::{Column, Paged, frame};
-use crate::http::Visit;
+use crate::visit::Visit;
 
 /// A phone has room for this many columns. A table with more turns each row into a card.
 const PHONE_COLUMNS_MAX: usize = 3;

@@ -10,13 +10,13 @@ pub(crate) mod json;
 pub(crate) mod layout;
 pub(crate) mod listing;
 pub(crate) mod table;
-pub(crate) mod text;
 pub(crate) mod time;
 
 use maud::{Markup, Render, html};
 
-use crate::http::path;
+use crate::address::path;
 use crate::problem::Problem;
+use crate::text;
 
 #[derive(Default)]
 pub(crate) struct Page {

@@ -3,9 +3,9 @@
 use maud::{Markup, html};
 
 use super::empty;
-use super::text::count;
-use crate::http::Visit;
 use crate::limits::PAGE_ROWS;
+use crate::text::count;
+use crate::visit::Visit;
 
 /// Renders each value as a cell.
 macro_rules! cells {

@@ -4,8 +4,8 @@ use jiff::Timestamp;
 pub(crate) use klamm_operations::time::now_ms;
 use klamm_operations::time::parse_time;
 
-use super::text::{UNKNOWN, known};
 use crate::problem::{Problem, Result};
+use crate::text::{UNKNOWN, known};
 
 pub(crate) fn date_time(time_ms: i64) -> String {
     formatted(time_ms, "%F %T%.3f")

@@ -90,6 +90,17 @@ fn a_broker_that_is_gone_is_fenced_within_its_session() {
 }
 
 #[test]
+fn a_broker_that_seems_gone_keeps_a_last_replica_until_its_session_ends() {
+    let mut cluster = three();
+    cluster.create_assigned("alone", &[&[1]]);
+    let epoch = cluster.epoch(1).unwrap();
+    cluster.decide(|controller, _| controller.fence_gone(1, epoch));
+    assert_eq!(state(&cluster), (2, vec![2, 3]));
+    assert_eq!(cluster.partition("alone", 0).leader, 1);
+    assert!(!cluster.controller.image().cluster.broker(1).unwrap().fenced);
+}
+
+#[test]
 fn a_broker_that_lost_its_connection_may_be_succeeded() {
     let mut cluster = three();
     let (epoch, next) = (cluster.epoch(1).unwrap(), registration(1, 77));

@@ -1,11 +1,10 @@
 //! Data without a schema. It is written as the record `Anything`, which has one optional field for each type.
 
 use klamm_connect_api::data::{Map, Value};
-use klamm_registry::unstable::put_zigzag;
+use klamm_formats::avro::Encode;
 use serde_json::json;
 
 use super::MAP_ENTRY;
-use super::write::put_sized;
 use crate::format::Described;
 use crate::values::{in_java_order, mismatch};
 
@@ -43,18 +42,18 @@ pub(super) fn write(value: &Value, out: &mut Vec<u8>) -> Result<(), String> {
         _ => return Err(mismatch("a value that needs no schema", value)),
     };
     out.extend(&[0; FIELDS][..field]);
-    put_zigzag(out, 1);
+    out.put_long(1);
     match value {
-        Value::Boolean(truth) => out.push((*truth).into()),
-        Value::Float64(number) => out.extend(number.to_le_bytes()),
-        Value::Float32(number) => out.extend(number.to_le_bytes()),
+        Value::Boolean(truth) => out.put_boolean(*truth),
+        Value::Float64(number) => out.put_double(*number),
+        Value::Float32(number) => out.put_float(*number),
         Value::Array(items) => block(items.len(), &mut items.iter(), out)?,
         Value::Map(map) => {
             block(map.len(), &mut in_java_order(map).into_iter().flat_map(|(key, value)| [key, value]), out)?
         }
         _ => match value.as_i64() {
-            Some(number) => put_zigzag(out, number),
-            None => put_sized(out, value.as_bytes().unwrap_or_default()),
+            Some(number) => out.put_long(number),
+            None => out.put_bytes(value.as_bytes().unwrap_or_default()),
         },
     }
     out.extend(&[0; FIELDS][field + 1..]);
@@ -62,13 +61,11 @@ pub(super) fn write(value: &Value, out: &mut Vec<u8>) -> Result<(), String> {
 }
 
 fn block(count: usize, values: &mut dyn Iterator<Item = &Value>, out: &mut Vec<u8>) -> Result<(), String> {
-    if count > 0 {
-        put_zigzag(out, count as i64);
-    }
+    out.begin_items(count);
     for value in values {
         write(value, out)?;
     }
-    out.push(0);
+    out.end_items();
     Ok(())
 }
 

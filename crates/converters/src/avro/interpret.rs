@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use klamm_connect_api::data::{
     DATE, DECIMAL, Schema, SchemaAndValue, TIME, TIMESTAMP, Type as ConnectType, Value,
 };
-use klamm_registry::unstable::avro::{Avro, Field, Id, Kind, Type};
+use klamm_formats::avro::{Avro, Field, Id, Kind, Type};
 use serde_json::Value as Json;
 
 use super::read::Decoder;

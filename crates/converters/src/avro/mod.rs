@@ -9,9 +9,9 @@ mod write;
 use klamm_connect_api::Error;
 use klamm_connect_api::config::{Config, ConfigDef};
 use klamm_connect_api::data::{Schema, SchemaAndValue};
-use klamm_registry::SchemaType;
-use klamm_registry::unstable::Parsed;
-use klamm_registry::unstable::avro::{Avro, Kind, Type};
+use klamm_formats::avro::{Avro, Kind, Type};
+use klamm_serdes::SchemaType;
+use klamm_serdes::unstable::Parsed;
 
 use self::interpret::Interpreted;
 use self::write::Encoder;

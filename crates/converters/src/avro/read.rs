@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 
 use klamm_connect_api::data::{Map, Schema, Struct, Value};
-use klamm_registry::unstable::avro::{Avro, Id, Kind};
-use klamm_registry::unstable::take_zigzag;
+use klamm_formats::avro::take_long;
+use klamm_formats::avro::{Avro, Id, Kind};
 
 use super::{UNION, is_null};
 use crate::format::within;
@@ -117,7 +117,7 @@ impl<'a> Decoder<'a> {
     }
 
     fn number(&mut self) -> Result<i64, &'static str> {
-        take_zigzag(&mut self.rest).ok_or(DAMAGED)
+        take_long(&mut self.rest).ok_or(DAMAGED)
     }
 
     fn count(&mut self) -> Result<usize, &'static str> {

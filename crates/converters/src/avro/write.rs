@@ -4,8 +4,8 @@
 //! have written it. So fields are matched by name, and numbers are converted only where that is exact.
 
 use klamm_connect_api::data::{DECIMAL, Map, Schema, SchemaAndValue, Struct, Type as ConnectType, Value};
-use klamm_registry::unstable::avro::{Avro, Field, Id, Kind, Type};
-use klamm_registry::unstable::put_zigzag;
+use klamm_formats::avro::Encode;
+use klamm_formats::avro::{Avro, Field, Id, Kind, Type};
 
 use super::{AvroFormat, ENUM, UNION, anything, is_map_entry, is_null, number_property, text_property};
 use crate::format::within;
@@ -50,20 +50,20 @@ impl Encoder<'_> {
         match (&of.kind, value) {
             (Kind::Union(branches), _) => self.union(branches, schema, value)?,
             (Kind::Primitive("null"), Value::Null) => {}
-            (Kind::Primitive("boolean"), Value::Boolean(truth)) => self.out.push((*truth).into()),
-            (Kind::Primitive("int" | "long"), _) => put_zigzag(self.out, integer(of, schema, value)?),
-            (Kind::Primitive("float"), _) => self.out.extend(values::float(value)?.to_le_bytes()),
-            (Kind::Primitive("double"), _) => self.out.extend(values::double(value)?.to_le_bytes()),
-            (Kind::Primitive("string"), Value::String(text)) => put_sized(self.out, text.as_bytes()),
+            (Kind::Primitive("boolean"), Value::Boolean(truth)) => self.out.put_boolean(*truth),
+            (Kind::Primitive("int" | "long"), _) => self.out.put_long(integer(of, schema, value)?),
+            (Kind::Primitive("float"), _) => self.out.put_float(values::float(value)?),
+            (Kind::Primitive("double"), _) => self.out.put_double(values::double(value)?),
+            (Kind::Primitive("string"), Value::String(text)) => self.out.put_bytes(text.as_bytes()),
             (Kind::Primitive("string"), Value::Bytes(text)) if str::from_utf8(text).is_ok() => {
-                put_sized(self.out, text)
+                self.out.put_bytes(text)
             }
-            (Kind::Primitive("bytes"), _) => put_sized(self.out, &bytes(of, schema, value)?),
+            (Kind::Primitive("bytes"), _) => self.out.put_bytes(&bytes(of, schema, value)?),
             (Kind::Fixed(size), _) => self.fixed(*size, &bytes(of, schema, value)?, value)?,
             (Kind::Enum { symbols, default }, Value::String(text)) => {
                 let find = |text: &String| symbols.iter().position(|symbol| symbol == text);
                 let index = find(text).or_else(|| find(default.as_ref().filter(|_| self.is_projection)?));
-                put_zigzag(self.out, index.ok_or_else(|| format!("it is no symbol of {}", of.name))? as i64);
+                self.out.put_long(index.ok_or_else(|| format!("it is no symbol of {}", of.name))? as i64);
             }
             (Kind::Array(of), Value::Array(items)) => {
                 let schema = schema.and_then(Schema::value_schema);
@@ -124,11 +124,9 @@ impl Encoder<'_> {
         items: &[T],
         write: impl Fn(&mut Self, &T) -> Result<(), String>,
     ) -> Result<(), String> {
-        if !items.is_empty() {
-            put_zigzag(self.out, items.len() as i64);
-        }
+        self.out.begin_items(items.len());
         items.iter().try_for_each(|item| write(self, item))?;
-        self.out.push(0);
+        self.out.end_items();
         Ok(())
     }
 
@@ -136,10 +134,9 @@ impl Encoder<'_> {
         let (keys, values) = (schema.and_then(Schema::key_schema), schema.and_then(Schema::value_schema));
         self.block(&in_java_order(map), |encoder, (key, value)| match of.kind {
             Kind::Map(of) => {
-                put_sized(
-                    encoder.out,
-                    key.as_str().ok_or_else(|| mismatch("a string as key", key))?.as_bytes(),
-                );
+                encoder
+                    .out
+                    .put_bytes(key.as_str().ok_or_else(|| mismatch("a string as key", key))?.as_bytes());
                 encoder.any(of, values, value)
             }
             Kind::Array(entry) if is_map_entry(&encoder.avro.types[entry]) => {
@@ -204,14 +201,14 @@ impl Encoder<'_> {
             _ => self.own_branch(branches, schema, value),
         };
         if let Some(index) = sole {
-            put_zigzag(self.out, index as i64);
+            self.out.put_long(index as i64);
             return self.any(branches[index], schema, value);
         }
         let start = self.out.len();
         // Trying several records could take exponential time, so a nested value needs a branch of its own type.
         let is_simple = value.kind().is_none_or(ConnectType::is_primitive);
         for (index, branch) in branches.iter().enumerate().filter(|_| is_simple) {
-            put_zigzag(self.out, index as i64);
+            self.out.put_long(index as i64);
             if self.any(*branch, schema, value).is_ok() {
                 return Ok(());
             }
@@ -262,11 +259,6 @@ impl Encoder<'_> {
             _ => ranked.first().map(|(_, index)| *index),
         }
     }
-}
-
-pub(super) fn put_sized(out: &mut Vec<u8>, bytes: &[u8]) {
-    put_zigzag(out, bytes.len() as i64);
-    out.extend(bytes);
 }
 
 fn integer(of: &Type, schema: Option<&Schema>, value: &Value) -> Result<i64, String> {

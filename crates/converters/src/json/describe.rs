@@ -2,7 +2,7 @@
 //! order is part of the registered text.
 
 use klamm_connect_api::data::{DECIMAL, Schema, Type};
-use klamm_registry::unstable::{hash_order, hash_order_from};
+use klamm_serdes::unstable::{hash_order, hash_order_from};
 use serde_json::{Map, Value as Json, json};
 
 use super::write::Encoder;

@@ -4,8 +4,8 @@
 //! such a schema are read without one, so nothing of them is lost.
 
 use klamm_connect_api::data::{DATE, DECIMAL, Schema, TIME, TIMESTAMP, Type};
-use klamm_connect_api::unstable::JsonText;
-use klamm_registry::unstable::{Addresses, hash_order};
+use klamm_formats::json::Raw;
+use klamm_serdes::unstable::{Addresses, hash_order};
 use serde_json::Value as Json;
 
 use super::{ENUM, JsonFormat, NULL_SYMBOL, UNION, read};
@@ -182,7 +182,7 @@ impl<'a> Interpreter<'a> {
         is_sound.then_some(())?;
         let default = json.get("default").filter(|it| !it.is_null()).map(Json::to_string);
         let default = default
-            .and_then(|text| read::whole(self.format, &schema, JsonText::whole(text.as_bytes()).ok()?).ok());
+            .and_then(|text| read::whole(self.format, &schema, Raw::whole(text.as_bytes()).ok()?).ok());
         Some(if let Some(value) = default { schema.with_default(value) } else { schema })
     }
 }

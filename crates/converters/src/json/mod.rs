@@ -9,9 +9,9 @@ mod write;
 use klamm_connect_api::Error;
 use klamm_connect_api::config::{Config, ConfigDef};
 use klamm_connect_api::data::{Schema, SchemaAndValue, Value, json};
-use klamm_connect_api::unstable::JsonText;
-use klamm_registry::SchemaType;
-use klamm_registry::unstable::Parsed;
+use klamm_formats::json::Raw;
+use klamm_serdes::SchemaType;
+use klamm_serdes::unstable::Parsed;
 use serde_json::Value as Json;
 
 use self::write::Encoder;
@@ -131,7 +131,7 @@ impl Format for JsonFormat {
                 .map(SchemaAndValue::schemaless)
                 .map_err(|error| error.to_string());
         };
-        let text = JsonText::whole(bytes).map_err(|error| format!("it is not JSON: {error}"))?;
+        let text = Raw::whole(bytes).map_err(|error| format!("it is not JSON: {error}"))?;
         Ok(match read::whole(self, schema, text)? {
             Value::Null => SchemaAndValue::null(),
             value => SchemaAndValue::new(schema.clone(), value),

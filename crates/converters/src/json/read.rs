@@ -4,16 +4,16 @@ use std::borrow::Cow;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use klamm_connect_api::data::{DECIMAL, Decimal, Digits, Map, Schema, Struct, Type, Value};
-use klamm_connect_api::unstable::{JsonNode, JsonText};
+use klamm_formats::json::{Level, Raw};
 
 use super::{JsonFormat, UNION};
 use crate::format::within;
 use crate::limits::{Budget, VALUE_BYTES};
 use crate::values::{self, from_bytes, from_integer, inner, union_of};
 
-type Members<'j> = [(Cow<'j, str>, JsonText<'j>)];
+type Members<'j> = [(Cow<'j, str>, Raw<'j>)];
 
-pub(super) fn whole(format: &JsonFormat, schema: &Schema, text: JsonText<'_>) -> Result<Value, String> {
+pub(super) fn whole(format: &JsonFormat, schema: &Schema, text: Raw<'_>) -> Result<Value, String> {
     Decoder { format, budget: Budget::for_value(text.as_str().len()) }.any(schema, text)
 }
 
@@ -24,49 +24,47 @@ struct Decoder<'a> {
 }
 
 impl Decoder<'_> {
-    fn any(&mut self, schema: &Schema, text: JsonText<'_>) -> Result<Value, String> {
+    fn any(&mut self, schema: &Schema, text: Raw<'_>) -> Result<Value, String> {
         self.budget.spend(VALUE_BYTES)?;
         Ok(match (schema.kind(), text.open().map_err(|error| error.to_string())?) {
-            (_, JsonNode::Null) => match schema.default_value() {
+            (_, Level::Null) => match schema.default_value() {
                 Some(default) if !(self.format.keeps_nulls && schema.is_optional()) => self.copy(default)?,
                 _ if schema.is_optional() => Value::Null,
                 _ => return Err(format!("expected {}, found null", schema.kind().name())),
             },
             (Type::Struct, node) if schema.name() == Some(UNION) => self.union(schema, text, &node)?,
-            (Type::Boolean, JsonNode::Boolean(truth)) => truth.into(),
-            (Type::String, JsonNode::String(text)) => text.into(),
-            (Type::Int8 | Type::Int16 | Type::Int32 | Type::Int64, JsonNode::Number(digits)) => {
+            (Type::Boolean, Level::Boolean(truth)) => truth.into(),
+            (Type::String, Level::String(text)) => text.into(),
+            (Type::Int8 | Type::Int16 | Type::Int32 | Type::Int64, Level::Number(digits)) => {
                 from_integer(schema, integer(digits).ok_or("the number is no integer of 64 bits")?)?
             }
-            (kind @ (Type::Float32 | Type::Float64), JsonNode::Number(digits)) => {
-                self.fraction(kind, digits)?
-            }
-            (kind @ (Type::Float32 | Type::Float64), JsonNode::String(word)) if is_not_finite(&word) => {
+            (kind @ (Type::Float32 | Type::Float64), Level::Number(digits)) => self.fraction(kind, digits)?,
+            (kind @ (Type::Float32 | Type::Float64), Level::String(word)) if is_not_finite(&word) => {
                 self.fraction(kind, &word)?
             }
-            (Type::Bytes, JsonNode::String(text)) => {
+            (Type::Bytes, Level::String(text)) => {
                 from_bytes(schema, &BASE64_STANDARD.decode(text).map_err(|_| "the string is not Base64")?)?
             }
-            (Type::Bytes, JsonNode::Number(digits)) if schema.name() == Some(DECIMAL) => {
+            (Type::Bytes, Level::Number(digits)) if schema.name() == Some(DECIMAL) => {
                 let number: Decimal = digits.parse().map_err(|_| "the number is too long")?;
                 self.budget.spend(number.scale().abs_diff(values::scale(schema)?) as usize)?;
                 values::rescaled(&number, values::scale(schema)?)?.into()
             }
-            (Type::Array, JsonNode::Array(items)) => {
+            (Type::Array, Level::Array(items)) => {
                 let schema = inner(schema.value_schema())?;
                 items.into_iter().map(|item| self.any(schema, item)).collect::<Result<Vec<_>, _>>()?.into()
             }
-            (Type::Map, JsonNode::Object(members)) if values::has_text_keys(schema) => {
+            (Type::Map, Level::Object(members)) if values::has_text_keys(schema) => {
                 let of = inner(schema.value_schema())?;
                 let pairs =
                     members.iter().map(|(name, text)| Ok((name.as_ref().into(), self.any(of, *text)?)));
                 Map::merged(pairs.collect::<Result<Vec<_>, String>>()?).into()
             }
-            (Type::Map, JsonNode::Array(pairs)) => Map::merged(
+            (Type::Map, Level::Array(pairs)) => Map::merged(
                 pairs.into_iter().map(|pair| self.pair(schema, pair)).collect::<Result<Vec<_>, _>>()?,
             )
             .into(),
-            (Type::Struct, JsonNode::Object(members)) => self.object(schema, &members)?,
+            (Type::Struct, Level::Object(members)) => self.object(schema, &members)?,
             (kind, _) => return Err(format!("expected {}, found another type", kind.name())),
         })
     }
@@ -88,8 +86,8 @@ impl Decoder<'_> {
         value.filter(|value| is_exact || may_round(value)).ok_or_else(advice)
     }
 
-    fn pair(&mut self, map: &Schema, pair: JsonText<'_>) -> Result<(Value, Value), String> {
-        let Ok(JsonNode::Object(members)) = pair.open() else {
+    fn pair(&mut self, map: &Schema, pair: Raw<'_>) -> Result<(Value, Value), String> {
+        let Ok(Level::Object(members)) = pair.open() else {
             return Err("expected a key and a value".to_owned());
         };
         let part = |name: &str| members.iter().find(|(known, _)| known == name).map(|(_, text)| *text);
@@ -124,14 +122,14 @@ impl Decoder<'_> {
     }
 
     /// Takes the first member that holds the value. Of structs, the one with most of its properties is first.
-    fn union(&mut self, schema: &Schema, text: JsonText<'_>, node: &JsonNode<'_>) -> Result<Value, String> {
-        let members: &Members<'_> = if let JsonNode::Object(members) = node { members } else { &[] };
+    fn union(&mut self, schema: &Schema, text: Raw<'_>, node: &Level<'_>) -> Result<Value, String> {
+        let members: &Members<'_> = if let Level::Object(members) = node { members } else { &[] };
         let unknown = |of: &Schema| members.iter().filter(|(name, _)| of.field_index(name).is_none()).count();
         let mut order: Vec<_> = schema.fields().iter().map(|field| &field.schema).enumerate().collect();
         order.sort_by_cached_key(|(_, of)| match of.kind() {
             Type::Struct => unknown(of),
             // The string "NaN" is a number only if it can be nothing else.
-            Type::Float32 | Type::Float64 => usize::from(matches!(node, JsonNode::String(_))),
+            Type::Float32 | Type::Float64 => usize::from(matches!(node, Level::String(_))),
             _ => 0,
         });
         for (index, member) in order {

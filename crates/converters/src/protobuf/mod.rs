@@ -12,10 +12,8 @@ use std::sync::Arc;
 use klamm_connect_api::Error;
 use klamm_connect_api::config::{Config, ConfigDef};
 use klamm_connect_api::data::{Schema, SchemaAndValue};
-use klamm_registry::SchemaType;
-use klamm_registry::unstable::{
-    Parsed, decode_message, decoded_bytes_max, put_message_indexes, take_message,
-};
+use klamm_serdes::SchemaType;
+use klamm_serdes::unstable::{Parsed, decode_message, decoded_bytes_max, put_message_indexes, take_message};
 use parking_lot::Mutex;
 use prost_reflect::{FileDescriptor, MessageDescriptor};
 

@@ -3,7 +3,7 @@
 //! The message need not be the one that was derived from the data, so fields are matched by name.
 
 use klamm_connect_api::data::{Struct, Value};
-use klamm_registry::unstable::put_zigzag;
+use klamm_formats::avro::Encode;
 use prost_reflect::prost::encoding::{WireType, encode_key, encode_varint};
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 
@@ -166,8 +166,8 @@ fn scalar(kind: &Kind, value: &Value, out: &mut Vec<u8>) -> Result<(), String> {
         (Kind::Int64, _) => encode_varint(integer::<i64>(value)? as u64, out),
         (Kind::Uint32, _) => encode_varint(integer::<u32>(value)?.into(), out),
         (Kind::Uint64, _) => encode_varint(integer(value)?, out),
-        (Kind::Sint32, _) => put_zigzag(out, integer::<i32>(value)?.into()),
-        (Kind::Sint64, _) => put_zigzag(out, integer(value)?),
+        (Kind::Sint32, _) => out.put_long(integer::<i32>(value)?.into()),
+        (Kind::Sint64, _) => out.put_long(integer(value)?),
         (Kind::Fixed32, _) => out.extend(integer::<u32>(value)?.to_le_bytes()),
         (Kind::Fixed64, _) => out.extend(integer::<u64>(value)?.to_le_bytes()),
         (Kind::Sfixed32, _) => out.extend(integer::<i32>(value)?.to_le_bytes()),

@@ -7,8 +7,10 @@ use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::ConsumerProtocolSubscription;
 use klamm_protocol::{Decode, Reader};
 
-use super::member::{Member, Parked, Protocol, Subscription};
-use crate::offsets::Expiry;
+use super::member::Member;
+use crate::answer::Parked;
+use crate::classic_subscription::{Protocol, Subscription};
+use crate::expiry::Expiry;
 use crate::timer::Timer;
 
 /// The protocol type whose subscriptions this crate can read.

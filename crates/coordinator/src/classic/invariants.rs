@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::group::{ClassicGroup, GroupState};
-use crate::step::RequestId;
+use crate::answer::RequestId;
 use crate::timer::{Guards, Timer, TimerKey, TimerQueue};
 
 impl ClassicGroup {

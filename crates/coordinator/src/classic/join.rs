@@ -7,9 +7,10 @@ use klamm_protocol::messages::join_group_response::JoinGroupResponseMember;
 use klamm_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 
 use super::group::{ClassicGroup, GroupState};
-use super::member::{Member, Parked, Subscription};
+use super::member::Member;
+use crate::answer::{Parked, RequestContext};
 use crate::bounds::NEW_MEMBER_JOIN_TIMEOUT_MS;
-use crate::step::RequestContext;
+use crate::classic_subscription::Subscription;
 use crate::timer::Guards;
 use crate::turn::Turn;
 

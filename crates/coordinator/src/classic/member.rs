@@ -2,57 +2,9 @@
 
 use std::sync::Arc;
 
-use klamm_protocol::messages::JoinGroupRequest;
-
-use crate::step::{RequestContext, RequestId};
+use crate::answer::Parked;
+use crate::classic_subscription::Subscription;
 use crate::timer::Timer;
-
-/// A request that waits for its answer.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Parked {
-    pub(crate) request: RequestId,
-    pub(crate) api_version: i16,
-}
-
-impl Parked {
-    pub(crate) fn new(context: &RequestContext<'_>) -> Self {
-        Self { request: context.request, api_version: context.api_version }
-    }
-}
-
-/// An assignment protocol that a member offers, and the bytes that go with it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Protocol {
-    pub(crate) name: Box<str>,
-    pub(crate) metadata: Box<[u8]>,
-}
-
-/// What a JoinGroup request says about its member; all of it may change with every join.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Subscription {
-    pub(crate) rebalance_timeout_ms: i32,
-    pub(crate) session_timeout_ms: i32,
-    /// In the member's order of preference, each name once.
-    pub(crate) protocols: Vec<Protocol>,
-}
-
-impl Subscription {
-    pub(super) fn of(request: &JoinGroupRequest<'_>, api_version: i16) -> Self {
-        // Version 0 knows one timeout for both.
-        let rebalance_timeout_ms =
-            if api_version == 0 { request.session_timeout_ms } else { request.rebalance_timeout_ms };
-        let mut protocols: Vec<Protocol> = Vec::with_capacity(request.protocols.len());
-        for protocol in &request.protocols {
-            if !protocols.iter().any(|known| *known.name == *protocol.name) {
-                protocols.push(Protocol {
-                    name: protocol.name.as_ref().into(),
-                    metadata: protocol.metadata.as_ref().into(),
-                });
-            }
-        }
-        Self { rebalance_timeout_ms, session_timeout_ms: request.session_timeout_ms, protocols }
-    }
-}
 
 /// A member of a classic group.
 #[derive(Debug, PartialEq)]

@@ -7,7 +7,8 @@ use klamm_protocol::ErrorCode;
 
 use super::group::{ClassicGroup, GroupState};
 use super::join::join_error;
-use super::member::{Member, Protocol, Subscription};
+use super::member::Member;
+use crate::classic_subscription::{Protocol, Subscription};
 use crate::consumer_protocol;
 use crate::record::CoordinatorRecord;
 use crate::turn::Turn;

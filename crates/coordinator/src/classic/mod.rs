@@ -30,7 +30,5 @@ mod sync;
 pub(crate) use group::{ClassicGroup, GroupState};
 pub(crate) use join::{Join, join_error};
 pub(crate) use leave::leave_response;
-pub(crate) use member::Parked;
 pub(crate) use migration::MigratedMember;
-pub(crate) use static_member::StaticReplacement;
 pub(crate) use sync::sync_error;

@@ -8,7 +8,8 @@ use klamm_protocol::messages::JoinGroupResponse;
 
 use super::group::{ClassicGroup, GroupState, InitialDelay};
 use super::sync::sync_error;
-use crate::step::{Completion, RequestId};
+use crate::answer::RequestId;
+use crate::completion::Completion;
 use crate::timer::{DueEntry, Guards};
 use crate::turn::Turn;
 

@@ -7,7 +7,8 @@ use klamm_protocol::messages::GroupMetadataValue;
 use klamm_protocol::messages::group_metadata_value::MemberMetadata;
 
 use super::group::{ClassicGroup, GroupState};
-use super::member::{Member, Protocol, Subscription};
+use super::member::Member;
+use crate::classic_subscription::{Protocol, Subscription};
 use crate::record::CoordinatorRecord;
 use crate::turn::Turn;
 

@@ -9,25 +9,14 @@ use klamm_protocol::messages::JoinGroupResponse;
 
 use super::group::{ClassicGroup, GroupState};
 use super::join::{Join, join_error};
-use super::member::{Parked, Subscription};
 use super::sync::sync_error;
-use crate::step::{Completion, RequestId};
+use crate::answer::Parked;
+use crate::completion::{Completion, StaticReplacement};
 use crate::turn::Turn;
 
 /// From this version on a leader that comes back can be told that there is nothing to assign (KIP-814).
 /// Before, it is told that its old self still leads, so that it does not try.
 const SKIP_ASSIGNMENT_FROM: i16 = 9;
-
-/// A replacement that waits for its record to be committed, with what undoes it.
-#[derive(Debug, PartialEq)]
-pub(crate) struct StaticReplacement {
-    pub(crate) group_id: Arc<str>,
-    request: RequestId,
-    old_id: Arc<str>,
-    new_id: Arc<str>,
-    old_subscription: Subscription,
-    old_leader: Option<Arc<str>>,
-}
 
 impl ClassicGroup {
     /// Gives the place of `old_id` to `new_id`, which joins.

@@ -7,8 +7,8 @@ use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 
 use super::group::{ClassicGroup, GroupState};
-use super::member::Parked;
-use crate::step::{Completion, RequestId};
+use crate::answer::{Parked, RequestId};
+use crate::completion::Completion;
 use crate::turn::Turn;
 
 impl ClassicGroup {

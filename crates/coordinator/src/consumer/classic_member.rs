@@ -21,12 +21,12 @@ use super::error::Refusal;
 use super::group::ConsumerGroup;
 use super::leave::Departure;
 use super::member::{ClassicMember, Member, MemberState, Subscription};
+use crate::answer::RequestContext;
 use crate::classic::leave_response;
 use crate::cluster::ClusterView;
 use crate::consumer_protocol;
 use crate::record::CoordinatorRecord;
 use crate::settings::MigrationPolicy;
-use crate::step::RequestContext;
 
 /// From this version on a member that brings no id is told one and must join again with it (KIP-394).
 const MEMBER_ID_REQUIRED_FROM: i16 = 4;

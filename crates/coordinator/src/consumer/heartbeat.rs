@@ -13,9 +13,9 @@ use super::member::{AWAY_EPOCH, EpochedPartitions, JOINING_EPOCH, LEAVING_EPOCH,
 use super::record;
 use super::regexes::{RegexChange, RegexRefresh};
 use super::target::partitions_of;
+use crate::answer::RequestContext;
 use crate::assignor::{ConsumerAssignor, Partitions};
 use crate::record::CoordinatorRecord;
-use crate::step::RequestContext;
 
 /// From this version on members bring an id of their own making.
 const MEMBER_ID_REQUIRED_FROM: i16 = 1;

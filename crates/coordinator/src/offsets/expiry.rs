@@ -8,21 +8,11 @@ use klamm_protocol::Uuid;
 use super::store::CommittedOffset;
 use super::transactions::Offsets;
 use crate::bounds::SCAN_SLICE_BYTES_MAX;
+use crate::expiry::Expiry;
 use crate::record::CoordinatorRecord;
 
 /// What a tombstone takes in a batch beside its names, rounded up.
 const RECORD_OVERHEAD_BYTES: usize = 32;
-
-/// From when on the retention time of a group's offsets runs (KIP-211).
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Expiry {
-    /// Never, as things are: the group's members may come back for them.
-    Never,
-    /// From when the group lost its last member.
-    Since(i64),
-    /// From each offset's commit.
-    SinceCommit,
-}
 
 /// What an offset's age is measured with.
 #[derive(Debug, Clone, Copy)]

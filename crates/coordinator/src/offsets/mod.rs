@@ -15,6 +15,6 @@ mod store;
 mod transactions;
 
 pub(crate) use commit::{CommitCheck, CommitRight, refuse_commit};
-pub(crate) use expiry::{DeletedTopic, Expiry, ExpiryClock, Scan, Tombstones};
+pub(crate) use expiry::{DeletedTopic, ExpiryClock, Scan, Tombstones};
 pub(crate) use store::CommittedOffset;
 pub(crate) use transactions::Offsets;

@@ -6,9 +6,10 @@ use klamm_protocol::{ErrorCode, Uuid};
 
 use super::{Group, Phase, Shard};
 use crate::bounds::SCAN_SLICE_GROUPS_MAX;
+use crate::completion::Completion;
 use crate::moment::Moment;
 use crate::offsets::{DeletedTopic, ExpiryClock, Scan, Tombstones};
-use crate::step::{Completion, Step, Write};
+use crate::step::{Step, Write};
 use crate::timer::{DueEntry, Guards};
 use crate::turn::Turn;
 
@@ -133,7 +134,7 @@ impl Shard {
         if tombstones.records.is_empty() {
             return Step::default();
         }
-        let write = Write { records: tombstones.records, completion: Completion::Scan { groups } };
+        let write = Write::new(tombstones.records, Completion::Scan { groups });
         Step { answers: Vec::new(), write: Some(write) }
     }
 

@@ -13,13 +13,15 @@ use klamm_protocol::messages::{
 
 use super::membership::left;
 use super::{Group, Shard};
-use crate::classic::{Parked, join_error, sync_error};
+use crate::answer::{Answer, Parked, RequestContext, Response};
+use crate::classic::{ClassicGroup, join_error, sync_error};
+use crate::completion::Completion;
 use crate::consumer::{
     self, Beat, ClassicJoin, ClassicJoined, Departure, Downgrade, Draft, Refusal, RegexRefresh, Surroundings,
 };
 use crate::moment::Moment;
 use crate::record::CoordinatorRecord;
-use crate::step::{Answer, Completion, RequestContext, Response, Step, Write};
+use crate::step::{Conversion, Step, Write};
 use crate::turn::Turn;
 
 /// Epochs below this one say that a member leaves.
@@ -143,7 +145,7 @@ impl Shard {
             }
             (Departure::Records(records), None) if records.is_empty() => Step::default(),
             (Departure::Records(records), None) => {
-                Step { answers: Vec::new(), write: Some(Write { records, completion: Completion::Nothing }) }
+                Step { answers: Vec::new(), write: Some(Write::new(records, Completion::Nothing)) }
             }
             (Departure::Downgrade(downgrade), answer) => write_downgrade(downgrade, answer),
         }
@@ -159,7 +161,7 @@ impl Shard {
     ) -> Step<'static> {
         let mut step = step;
         if !records.is_empty() {
-            step.write = Some(Write { records, completion: Completion::Answer(answer) });
+            step.write = Some(Write::new(records, Completion::Answer(answer)));
         } else if self.is_settled() {
             step.answers.push(answer);
         } else {
@@ -208,7 +210,7 @@ impl Shard {
                 let group_id = request.group_id.as_ref().into();
                 let completion =
                     Completion::JoinedConsumerGroup { group_id, member_id, answer: answer(response) };
-                Step { answers: Vec::new(), write: Some(Write { records, completion }) }
+                Step { answers: Vec::new(), write: Some(Write::new(records, completion)) }
             }
         }
     }
@@ -338,20 +340,18 @@ impl Shard {
                 self.wait_for_members(&group_id, delay_ms, now);
                 Completion::Answer(answer)
             }
-            Completion::Downgrade { mut group, rebalances, answer } => {
-                let mut turn = Turn::new(now, &self.settings, &mut self.timers);
-                group.take_over(&mut turn);
-                if rebalances {
-                    group.prepare_rebalance(
-                        &mut turn,
-                        "its last member of the consumer protocol left".to_owned(),
-                    );
-                }
-                self.groups.insert(Arc::clone(group.id()), Group::Classic(group));
-                answer.map_or(Completion::Nothing, Completion::Answer)
-            }
             other => other,
         }
+    }
+
+    /// Puts a classic group in the place of the consumer group whose tombstones are now in the log.
+    pub(super) fn finish_downgrade(&mut self, mut group: Box<ClassicGroup>, rebalances: bool, now: Moment) {
+        let mut turn = Turn::new(now, &self.settings, &mut self.timers);
+        group.take_over(&mut turn);
+        if rebalances {
+            group.prepare_rebalance(&mut turn, "its last member of the consumer protocol left".to_owned());
+        }
+        self.groups.insert(Arc::clone(group.id()), Group::Classic(group));
     }
 
     fn session_timeout_ms(&mut self, group_id: &str, now: Moment) -> i64 {
@@ -362,8 +362,9 @@ impl Shard {
 
 fn write_downgrade(downgrade: Downgrade, answer: Option<Answer>) -> Step<'static> {
     let Downgrade { records, group, rebalances } = downgrade;
-    let completion = Completion::Downgrade { group, rebalances, answer };
-    Step { answers: Vec::new(), write: Some(Write { records, completion }) }
+    let completion = answer.map_or(Completion::Nothing, Completion::Answer);
+    let conversion = Some(Conversion::Downgrade { group, rebalances });
+    Step { answers: Vec::new(), write: Some(Write { records, completion, conversion }) }
 }
 
 fn refuse(context: &RequestContext<'_>, refusal: &Refusal) -> Step<'static> {

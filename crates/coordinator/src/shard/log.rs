@@ -7,13 +7,15 @@ use klamm_protocol::messages::{GroupMetadataValue, OffsetCommitValue};
 use klamm_protocol::{DecodeError, DecodeErrorKind, ErrorCode};
 
 use super::{Group, Shard, Waiting};
+use crate::answer::{Answer, coordinator_error};
 use crate::bounds::SCAN_RETRY_MS;
 use crate::classic::ClassicGroup;
+use crate::completion::Completion;
 use crate::consumer::{self, ConsumerGroup};
 use crate::moment::Moment;
 use crate::offsets::CommittedOffset;
 use crate::share;
-use crate::step::{Answer, Completion, Write, coordinator_error};
+use crate::step::{Conversion, Write};
 use crate::streams;
 use crate::turn::Turn;
 
@@ -29,7 +31,7 @@ impl Shard {
             return self.transactional_appended(write, batch, answer, base_offset, now);
         }
         self.rebalance = self.rebalance_of(&write);
-        let Write { records, completion } = write;
+        let Write { records, completion, conversion } = write;
         for (record_offset, record) in (base_offset..).zip(&records) {
             // The live group is ahead of its own record: the record says what is durable, not what goes on.
             if !matches!(record.value, Some(GroupValue::GroupMetadata(_))) {
@@ -40,6 +42,9 @@ impl Shard {
             }
         }
         self.written_end = base_offset + records.len() as i64;
+        if let Some(Conversion::Downgrade { group, rebalances }) = conversion {
+            self.finish_downgrade(group, rebalances, now);
+        }
         match self.take_effect(completion, now) {
             Completion::Nothing | Completion::Scan { .. } => {}
             completion => self.wait_for_commit(completion, now),
@@ -49,20 +54,17 @@ impl Shard {
     /// The write of the last step could not be appended, for `error`. Whoever waits for it learns why.
     #[must_use]
     pub fn append_failed(&mut self, write: Write<'_>, error: ErrorCode, now: Moment) -> Vec<Answer> {
-        match write.completion {
+        let answers = match write.completion {
             Completion::Scan { groups } => {
                 self.retry_scan(groups, now);
                 Vec::new()
             }
-            Completion::NewGroup { group_id, request, replaced: Some(replaced) } => {
-                let completion =
-                    Completion::NewGroup { group_id: Arc::clone(&group_id), request, replaced: None };
-                let answers = self.fail(completion, error, now);
-                self.groups.insert(group_id, Group::Consumer(replaced));
-                answers
-            }
             completion => self.fail(completion, error, now),
+        };
+        if let Some(Conversion::Replaced { group_id, group }) = write.conversion {
+            self.groups.insert(group_id, Group::Consumer(group));
         }
+        answers
     }
 
     /// Everything below `end_offset` is committed: the partition's high watermark.
@@ -97,7 +99,6 @@ impl Shard {
             // These have taken effect with their append.
             | Completion::JoinedConsumerGroup { .. }
             | Completion::OpenedStreamsGroup { .. }
-            | Completion::Downgrade { .. }
             // These wait as a plain answer.
             | Completion::Transactional { .. } => {}
             Completion::Answer(answer) => turn.answer(answer.request, answer.response),
@@ -119,15 +120,14 @@ impl Shard {
         let error = coordinator_error(error);
         let mut turn = Turn::new(now, &self.settings, &mut self.timers);
         match completion {
-            Completion::Nothing | Completion::Scan { .. } | Completion::Downgrade { answer: None, .. } => {}
+            Completion::Nothing | Completion::Scan { .. } => {}
             Completion::Answer(answer)
             | Completion::Transactional { answer, .. }
             | Completion::JoinedConsumerGroup { answer, .. }
-            | Completion::OpenedStreamsGroup { answer, .. }
-            | Completion::Downgrade { answer: Some(answer), .. } => {
+            | Completion::OpenedStreamsGroup { answer, .. } => {
                 turn.answer(answer.request, answer.response.into_failure(error));
             }
-            Completion::NewGroup { group_id, request, .. } => {
+            Completion::NewGroup { group_id, request } => {
                 if let Some(Group::Classic(group)) = self.groups.get_mut(&group_id) {
                     group.fail_creation(&mut turn, request, error);
                 }

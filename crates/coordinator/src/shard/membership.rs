@@ -12,9 +12,11 @@ use klamm_protocol::messages::{
 };
 
 use super::{Group, Shard};
-use crate::classic::{ClassicGroup, Join, Parked, join_error, leave_response, sync_error};
+use crate::answer::{Parked, RequestContext, Response};
+use crate::classic::{ClassicGroup, Join, join_error, leave_response, sync_error};
+use crate::completion::Completion;
 use crate::record::CoordinatorRecord;
-use crate::step::{Completion, RequestContext, Response, Step};
+use crate::step::{Conversion, Step, Write};
 use crate::turn::Turn;
 
 /// From this version on LeaveGroup names members, and its answer tells of each.
@@ -57,8 +59,11 @@ impl Shard {
             _ => (Vec::new(), None),
         };
         records.push(creation);
-        turn.write(records, Completion::NewGroup { group_id, request: context.request, replaced });
-        turn.into_step()
+        let conversion =
+            replaced.map(|group| Conversion::Replaced { group_id: Arc::clone(&group_id), group });
+        turn.write(records, Completion::NewGroup { group_id, request: context.request });
+        let Step { answers, write } = turn.into_step();
+        Step { answers, write: write.map(|write| Write { conversion, ..write }) }
     }
 
     /// Whether this is a consumer group that somebody is in. An empty one gives way to whoever joins.

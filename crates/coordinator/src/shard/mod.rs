@@ -30,7 +30,6 @@ mod streams;
 mod transactions;
 
 pub use rebalances::Rebalance;
-pub use transactions::{EndMarker, OffsetsProducer};
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
@@ -39,15 +38,17 @@ use klamm_metadata::{MetadataDelta, MetadataImage};
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::list_groups_response::ListedGroup;
 
+use crate::answer::{Answer, RequestId};
 use crate::classic::ClassicGroup;
 use crate::cluster::ClusterView;
+use crate::completion::Completion;
 use crate::consumer::{ConsumerGroup, RegexRefresh, Surroundings};
+use crate::expiry::Expiry;
 use crate::moment::Moment;
-use crate::offsets::{Expiry, Offsets, Scan};
+use crate::offsets::{Offsets, Scan};
 use crate::record::CoordinatorRecord;
 use crate::settings::GroupSettings;
 use crate::share::{Intervals, ShareGroup};
-use crate::step::{Answer, Completion, RequestId};
 use crate::streams::{StreamsGroup, Terms};
 use crate::timer::TimerQueue;
 use crate::turn::Turn;

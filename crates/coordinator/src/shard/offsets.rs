@@ -6,9 +6,11 @@ use klamm_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use klamm_protocol::messages::{OffsetCommitRequest, OffsetDeleteRequest, OffsetDeleteResponse};
 
 use super::{Group, Shard};
+use crate::answer::{Answer, RequestContext, Response};
 use crate::classic::GroupState;
+use crate::completion::Completion;
 use crate::offsets::{CommitCheck, CommitRight, Offsets, refuse_commit};
-use crate::step::{Answer, Completion, RequestContext, Response, Step, Write};
+use crate::step::{Step, Write};
 use crate::turn::Turn;
 
 /// From this version on OffsetCommit tells that a group does not exist.
@@ -36,7 +38,7 @@ impl Shard {
             return Step::answer(context.request, response);
         }
         let completion = Completion::Answer(Answer { request: context.request, response });
-        Step { answers: Vec::new(), write: Some(Write { records, completion }) }
+        Step { answers: Vec::new(), write: Some(Write::new(records, completion)) }
     }
 
     fn admit_commit(

@@ -3,8 +3,9 @@
 use klamm_protocol::coordinator_record::{GroupKey, GroupValue};
 
 use super::{Group, Shard};
+use crate::completion::Completion;
 use crate::record::CoordinatorRecord;
-use crate::step::{Completion, Write};
+use crate::step::Write;
 
 /// A group has a new generation or epoch.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -63,7 +64,7 @@ fn reason(group: Option<&Group>, write: &Write<'_>) -> String {
     };
     let why = match (is_removed, is_known) {
         // Only a timer writes without a request that waits.
-        (true, _) if write.completion == Completion::Nothing => "timed out",
+        (true, _) if write.completion == Completion::Nothing && write.conversion.is_none() => "timed out",
         (true, _) => "left",
         (false, true) => "changed its subscription",
         (false, false) => "joined",

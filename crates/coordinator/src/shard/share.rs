@@ -11,11 +11,13 @@ use klamm_protocol::messages::{
 use klamm_protocol::{ErrorCode, Uuid};
 
 use super::{Group, Shard};
+use crate::answer::{Answer, RequestContext, Response, ShareStateEnd};
 use crate::assignor::Partitions;
+use crate::completion::Completion;
 use crate::moment::Moment;
 use crate::record::CoordinatorRecord;
-use crate::share::{self, Draft, Intervals, ShareGroup, ShareRefusal, ShareStateEnd};
-use crate::step::{Answer, Completion, RequestContext, Response, Step, Write};
+use crate::share::{self, Draft, Intervals, ShareGroup, ShareRefusal};
+use crate::step::{Step, Write};
 use crate::turn::Turn;
 
 /// Epochs below this one say that a member leaves.
@@ -297,6 +299,6 @@ fn share_group(group: Option<&Group>) -> Result<&ShareGroup, ShareRefusal> {
 }
 
 fn write_unanswered(records: Vec<CoordinatorRecord<'static>>) -> Step<'static> {
-    let write = (!records.is_empty()).then_some(Write { records, completion: Completion::Nothing });
+    let write = (!records.is_empty()).then_some(Write::new(records, Completion::Nothing));
     Step { answers: Vec::new(), write }
 }

@@ -8,10 +8,12 @@ use klamm_protocol::messages::streams_group_describe_response::DescribedGroup;
 use klamm_protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 
 use super::{Group, Shard};
+use crate::answer::{Answer, RequestContext, Response};
+use crate::completion::Completion;
 use crate::consumer::Surroundings;
 use crate::moment::Moment;
 use crate::record::CoordinatorRecord;
-use crate::step::{Answer, Completion, RequestContext, Response, Step, Write};
+use crate::step::{Step, Write};
 use crate::streams::{self, Beat, Refusal, StreamsGroup, Terms};
 use crate::timer::DueEntry;
 use crate::turn::Turn;
@@ -87,7 +89,7 @@ impl Shard {
             Some(delay_ms) if !beat.records.is_empty() => {
                 let completion =
                     Completion::OpenedStreamsGroup { group_id: group_id.into(), delay_ms, answer };
-                Step { answers: Vec::new(), write: Some(Write { records: beat.records, completion }) }
+                Step { answers: Vec::new(), write: Some(Write::new(beat.records, completion)) }
             }
             _ => self.write_and_answer(Step::default(), beat.records, answer, context.now),
         }
@@ -132,7 +134,7 @@ impl Shard {
         if records.is_empty() {
             return Step::default();
         }
-        Step { answers: Vec::new(), write: Some(Write { records, completion: Completion::Nothing }) }
+        Step { answers: Vec::new(), write: Some(Write::new(records, Completion::Nothing)) }
     }
 
     /// The first member of a group is in the log: its assignment waits for others.

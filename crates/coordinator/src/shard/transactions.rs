@@ -4,36 +4,11 @@ use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::OffsetCommitRequest;
 
 use super::{Group, Shard};
+use crate::answer::{Answer, RequestContext, Response};
+use crate::completion::{Completion, EndMarker, OffsetsProducer, TransactionalBatch};
 use crate::moment::Moment;
 use crate::offsets::{CommitCheck, CommitRight, refuse_commit};
-use crate::step::{Answer, Completion, RequestContext, Response, Step, TransactionalBatch, Write};
-
-/// The producer of a transaction that offsets are committed in.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct OffsetsProducer {
-    /// Its id.
-    pub producer_id: i64,
-    /// Its epoch.
-    pub producer_epoch: i16,
-    /// `Some` if transactions are verified. It holds the log's proof that the transaction's
-    /// coordinator was asked; without a proof the offsets may only join an open transaction.
-    pub verification: Option<Option<u64>>,
-}
-
-/// A marker that ends a producer's transaction.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct EndMarker {
-    /// The producer.
-    pub producer_id: i64,
-    /// The epoch that the marker has.
-    pub producer_epoch: i16,
-    /// The epoch of the transaction coordinator that has it written.
-    pub coordinator_epoch: i32,
-    /// Whether the offsets count.
-    pub is_commit: bool,
-    /// The version of the transaction protocol that the producer speaks.
-    pub transaction_version: i16,
-}
+use crate::step::{Step, Write};
 
 /// From this version on TxnOffsetCommit tells that a group does not exist, and of epochs of members.
 const KIP_1319_FROM: i16 = 6;
@@ -71,7 +46,7 @@ impl Shard {
         }
         let batch = TransactionalBatch::Offsets(producer);
         let completion = Completion::Transactional { batch, answer };
-        Step { answers: Vec::new(), write: Some(Write { records, completion }) }
+        Step { answers: Vec::new(), write: Some(Write::new(records, completion)) }
     }
 
     /// A producer that names no member may commit, whatever the group does: old ones know of none.
@@ -113,7 +88,7 @@ impl Shard {
         let response = Response::TransactionEnded(ErrorCode::NONE);
         let answer = Answer { request: context.request, response };
         let completion = Completion::Transactional { batch, answer };
-        Step { answers: Vec::new(), write: Some(Write { records: Vec::new(), completion }) }
+        Step { answers: Vec::new(), write: Some(Write::new(Vec::new(), completion)) }
     }
 
     /// A batch of a transaction is in the log.

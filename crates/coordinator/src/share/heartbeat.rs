@@ -9,13 +9,13 @@ use klamm_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatRe
 
 use super::draft::{Draft, ShareRefusal};
 use super::intervals::Intervals;
-use super::partitions::{ShareStateStart, StartingPartition, Topics};
+use super::partitions::Topics;
 use super::record;
 use super::state::{Member, Subscription};
+use crate::answer::{RequestContext, ShareStateStart, StartingPartition};
 use crate::assignor::Partitions;
 use crate::cluster::ClusterView;
 use crate::record::CoordinatorRecord;
-use crate::step::RequestContext;
 
 /// The epoch of a member that wants to join.
 const JOINING_EPOCH: i32 = 0;

@@ -5,7 +5,7 @@
 //!
 //! The share coordinator keeps the delivery state of each partition (see `share_state`). A partition is
 //! assigned only when it has a state there. [`StatePartitions`] tracks that: the caller initialises and
-//! deletes states on request ([`ShareStateStart`], [`ShareStateEnd`]) and reports back.
+//! deletes states on request (`ShareStateStart`, `ShareStateEnd`) and reports back.
 //!
 //! All of this is in the log: [`State`] is what the records of a group say, and changes by applying records
 //! alone. A decision is made on a [`Draft`], to which each record it writes is applied at once.
@@ -24,5 +24,4 @@ pub(crate) use draft::{Draft, ShareRefusal};
 pub(crate) use group::ShareGroup;
 pub(crate) use heartbeat::validate as validate_heartbeat;
 pub(crate) use intervals::Intervals;
-pub use partitions::{ShareStateEnd, ShareStateStart, StartingPartition};
 pub(crate) use record::group_id;

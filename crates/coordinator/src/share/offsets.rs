@@ -11,8 +11,9 @@ use klamm_protocol::messages::delete_share_group_offsets_response::DeleteShareGr
 use klamm_protocol::{ErrorCode, Uuid};
 
 use super::draft::{Draft, ShareRefusal};
-use super::partitions::{ShareStateEnd, ShareStateStart, StartingPartition, Topics};
+use super::partitions::Topics;
 use super::record;
+use crate::answer::{ShareStateEnd, ShareStateStart, StartingPartition};
 use crate::assignor::Partitions;
 use crate::cluster::ClusterView;
 use crate::record::CoordinatorRecord;

@@ -7,38 +7,6 @@ use klamm_protocol::Uuid;
 
 use crate::assignor::Partitions;
 
-/// Share partitions whose state is to be initialised. The outcome goes back to
-/// [`Shard::share_state_started`](crate::Shard::share_state_started).
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ShareStateStart {
-    /// The group.
-    pub group_id: Arc<str>,
-    /// The epoch of the new states.
-    pub state_epoch: i32,
-    /// The partitions.
-    pub partitions: Vec<StartingPartition>,
-}
-
-/// A partition that a share group begins to consume, or begins anew.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct StartingPartition {
-    /// The topic.
-    pub topic_id: Uuid,
-    /// The partition's index.
-    pub partition: i32,
-    /// Where the group begins; −1 lets `share.auto.offset.reset` say it.
-    pub start_offset: i64,
-}
-
-/// Share partitions whose state is to be deleted.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ShareStateEnd {
-    /// The group.
-    pub group_id: Arc<str>,
-    /// The partitions.
-    pub partitions: Partitions,
-}
-
 /// Topics with their names and some of their partitions.
 pub(super) type Topics = BTreeMap<Uuid, (Arc<str>, BTreeSet<i32>)>;
 

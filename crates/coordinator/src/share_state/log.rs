@@ -10,9 +10,9 @@ use super::combine::combine;
 use super::state::{ShareStateBatch, ShareStateKey, State};
 use super::step::{ShareStateAnswer, ShareStateWrite, refused};
 use super::{ShareStateShard, Waiting};
+use crate::answer::coordinator_error;
 use crate::bounds::SCAN_RETRY_MS;
 use crate::moment::Moment;
-use crate::step::coordinator_error;
 
 impl ShareStateShard {
     /// The write of the last step is in the log, its first record at `base_offset`. What it says counts from

@@ -6,7 +6,7 @@ use super::ShareStateShard;
 use super::record::ShareStateRecord;
 use super::state::{ShareStateChange, ShareStateKey, State};
 use super::step::{ShareStateAnswer, ShareStateReply, ShareStateResult, ShareStateStep, ShareStateWrite};
-use crate::step::RequestContext;
+use crate::answer::RequestContext;
 
 /// The start offset, and the count of finished records, of a share partition that nobody has begun.
 const UNINITIALIZED: i64 = -1;

@@ -4,7 +4,7 @@ use klamm_protocol::ErrorCode;
 
 use super::record::ShareStateRecord;
 use super::state::ShareStateBatch;
-use crate::step::RequestId;
+use crate::answer::RequestId;
 
 /// The answer to one request. Every request gets exactly one.
 #[derive(Debug, Clone, PartialEq)]

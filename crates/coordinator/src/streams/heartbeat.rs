@@ -23,9 +23,9 @@ use super::status::Status;
 use super::terms::Terms;
 use super::topics::TopicPlan;
 use super::topology::{self, Topology};
+use crate::answer::RequestContext;
 use crate::consumer::Surroundings;
 use crate::record::CoordinatorRecord;
-use crate::step::RequestContext;
 
 /// From this version on members know the status that tells of missing client tags.
 const TAG_STATUS_FROM: i16 = 1;

@@ -8,8 +8,8 @@ use klamm_protocol::ErrorCode;
 use super::TransactionShard;
 use super::step::{TransactionResponse, TransactionStep, TransactionalProducer};
 use super::transaction::{Ending, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, Transaction, TransactionState};
+use crate::answer::RequestContext;
 use crate::moment::Moment;
-use crate::step::RequestContext;
 
 /// From this transaction version on, the end of each transaction raises the producer's epoch.
 const EPOCH_BUMP_SINCE: i16 = 2;

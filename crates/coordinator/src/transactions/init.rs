@@ -7,8 +7,8 @@ use klamm_protocol::ErrorCode;
 use super::step::{InitTransactionalProducer, TransactionResponse, TransactionStep};
 use super::transaction::{NO_PRODUCER_ID, Transaction, TransactionState};
 use super::{Busy, Entry, TransactionShard};
+use crate::answer::RequestContext;
 use crate::moment::Moment;
-use crate::step::RequestContext;
 
 impl TransactionShard {
     /// Whether the next `init_producer_id` or `end_transaction` of this id may need a producer id that nobody

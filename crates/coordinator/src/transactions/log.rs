@@ -9,9 +9,9 @@ use super::record::TransactionRecord;
 use super::step::{TransactionAnswer, TransactionResponse, TransactionStep, TransactionWrite};
 use super::transaction::{NO_PRODUCER_EPOCH, Transaction};
 use super::{Busy, Entry, TransactionShard, Waiting};
+use crate::answer::{RequestContext, RequestId, coordinator_error};
 use crate::bounds::TRANSACTION_RETRY_MS;
 use crate::moment::Moment;
-use crate::step::{RequestContext, RequestId, coordinator_error};
 
 impl TransactionShard {
     /// The write of the last step is in the log, its first record at `base_offset`.

@@ -6,8 +6,8 @@ use super::TransactionShard;
 use super::step::{
     TransactionAnswer, TransactionMarkers, TransactionResponse, TransactionStep, WrittenMarkers,
 };
+use crate::answer::RequestContext;
 use crate::bounds::{MARKERS_TAKEN_MAX, TRANSACTION_RETRY_MS};
-use crate::step::RequestContext;
 
 impl TransactionShard {
     /// Answers when there are markers to send. Only one sends them: an earlier call that still waits is

@@ -45,8 +45,8 @@ pub use step::{
 };
 pub use transaction::TransactionState;
 
+use crate::answer::RequestId;
 use crate::moment::Moment;
-use crate::step::RequestId;
 use transaction::Transaction;
 
 /// The coordinator of one partition of `__transaction_state`.

@@ -5,8 +5,8 @@ use klamm_protocol::ErrorCode;
 use super::TransactionShard;
 use super::step::{TransactionResponse, TransactionStep, TransactionalProducer};
 use super::transaction::{Partitions, Transaction, TransactionState};
+use crate::answer::RequestContext;
 use crate::moment::Moment;
-use crate::step::RequestContext;
 
 impl TransactionShard {
     /// Makes partitions part of the producer's transaction, and begins one where there is none.

@@ -6,7 +6,7 @@ use klamm_protocol::ErrorCode;
 
 use super::record::TransactionRecord;
 use super::transaction::Transaction;
-use crate::step::RequestId;
+use crate::answer::RequestId;
 
 /// A producer as its requests name it.
 #[derive(Debug, Clone, Copy)]

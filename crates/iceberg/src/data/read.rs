@@ -5,8 +5,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
-use klamm_columns::parquet::{Column, Values};
 use klamm_connect_api::{Context, Error};
+use klamm_formats::parquet::{Column, Values};
 use parquet::basic::{ConvertedType, LogicalType, Repetition, TimeUnit};
 use parquet::column::reader::{ColumnReader, get_column_reader};
 use parquet::errors::{ParquetError, Result as Parsed};
@@ -280,7 +280,7 @@ impl Cursor {
                         values.clear();
                         Ok(reader.read_records(rows, Some(definitions), Some(repetitions), values)?.0)
                     })*
-                    _ => Err(klamm_columns::parquet::wrong_type()),
+                    _ => Err(klamm_formats::parquet::wrong_type()),
                 }
             };
         }

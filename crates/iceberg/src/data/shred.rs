@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use klamm_columns::parquet::{Column, Values, list, map, wrong_type};
+use klamm_formats::parquet::{Column, Values, list, map, wrong_type};
 use parquet::basic::{LogicalType, Repetition, TimeUnit, Type as Physical};
 use parquet::errors::{ParquetError, Result};
 use parquet::schema::types::Type as Stored;

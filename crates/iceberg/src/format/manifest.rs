@@ -2,11 +2,11 @@
 //!
 //! An entry of another writer keeps all fields of version 2 when it is written again.
 
-use apache_avro::types::Value;
 use klamm_connect_api::Error;
+use klamm_formats::avro::{Codec, Datum, Encode, FileWriter};
 use serde_json::{Value as Json, json};
 
-use super::avro::{self, Encoder, Record, list, optional, record, required};
+use super::avro::{self, Record, list, optional, put_some, record, required};
 use super::manifest_list::{Manifest, Range};
 use super::partition::{Partition, Partitioner};
 use super::row::{Cell, Cells, decimal_from_bytes};
@@ -74,7 +74,6 @@ const BOUNDS: [(i32, &str, i32); 2] = [(125, "lower_bounds", 126), (128, "upper_
 /// Returns the file, and its row for a manifest list, without the path and the fields that a commit sets. The
 /// entries have the partitioner's spec, and either all or none are data files.
 pub(crate) fn encode(schema: &Schema, partitioner: &Partitioner, entries: &[Entry]) -> (Vec<u8>, Manifest) {
-    let mut out = Encoder::default();
     let mut manifest = Manifest {
         spec_id: partitioner.spec.spec_id,
         has_deletes: entries.iter().any(|entry| entry.file.content != Content::Data),
@@ -82,18 +81,6 @@ pub(crate) fn encode(schema: &Schema, partitioner: &Partitioner, entries: &[Entr
         partitions: partitioner.fields().enumerate().map(|(at, (_, of))| range(entries, at, of)).collect(),
         ..Manifest::default()
     };
-    for entry in entries {
-        out.long(entry.status as i64);
-        for number in [Some(entry.snapshot_id), entry.sequence_numbers[0], entry.sequence_numbers[1]] {
-            out.optional(number, Encoder::long);
-        }
-        encode_file(&mut out, partitioner, &entry.file);
-        manifest.files[entry.status as usize] += 1;
-        manifest.rows[entry.status as usize] += entry.file.rows as i64;
-        if let Some(number) = entry.sequence_numbers[0].filter(|_| entry.status != Status::Deleted) {
-            manifest.min_sequence_number = manifest.min_sequence_number.min(number);
-        }
-    }
     let notes = [
         ("schema", json!(schema).to_string()),
         ("schema-id", schema.schema_id.to_string()),
@@ -102,7 +89,21 @@ pub(crate) fn encode(schema: &Schema, partitioner: &Partitioner, entries: &[Entr
         ("format-version", "2".to_owned()),
         ("content", if manifest.has_deletes { "deletes" } else { "data" }.to_owned()),
     ];
-    let file = out.into_file(&entry_schema(partitioner), entries.len(), &notes);
+    let mut file = FileWriter::new(&entry_schema(partitioner).to_string(), Codec::Null, &notes);
+    for entry in entries {
+        let out = file.next_record();
+        out.put_long(entry.status as i64);
+        for number in [Some(entry.snapshot_id), entry.sequence_numbers[0], entry.sequence_numbers[1]] {
+            out.put_optional(number, Encode::put_long);
+        }
+        encode_file(out, partitioner, &entry.file);
+        manifest.files[entry.status as usize] += 1;
+        manifest.rows[entry.status as usize] += entry.file.rows as i64;
+        if let Some(number) = entry.sequence_numbers[0].filter(|_| entry.status != Status::Deleted) {
+            manifest.min_sequence_number = manifest.min_sequence_number.min(number);
+        }
+    }
+    let file = file.finish();
     manifest.length = file.len() as i64;
     (file, manifest)
 }
@@ -121,43 +122,47 @@ fn range(entries: &[Entry], at: usize, of: Primitive) -> Range {
     }
 }
 
-fn encode_file(out: &mut Encoder, partitioner: &Partitioner, file: &DataFile) {
-    out.long(file.content as i64);
-    out.bytes(&file.path);
-    out.bytes(&file.format);
+fn encode_file(out: &mut Vec<u8>, partitioner: &Partitioner, file: &DataFile) {
+    out.put_long(file.content as i64);
+    out.put_bytes(file.path.as_bytes());
+    out.put_bytes(file.format.as_bytes());
     let mut cells = Cells(&file.partition);
     for (_, of) in partitioner.fields() {
-        out.optional(cells.next().filter(|cell| *cell != Cell::Null), |out, cell| encode_cell(out, of, cell));
-    }
-    out.long(file.rows as i64);
-    out.long(file.bytes as i64);
-    let details = &file.details;
-    for counts in &details.counts {
-        out.some(counts, |out, (id, count)| [i64::from(*id), *count].into_iter().for_each(|it| out.long(it)));
-    }
-    for bounds in &details.bounds {
-        out.some(bounds, |out, (id, bound)| {
-            out.long(*id);
-            out.bytes(bound);
+        out.put_optional(cells.next().filter(|cell| *cell != Cell::Null), |out, cell| {
+            encode_cell(out, of, cell)
         });
     }
-    out.optional(details.key_metadata.as_ref(), Encoder::bytes);
-    out.some(&details.split_offsets, |out, offset| out.long(*offset));
-    out.some(&details.equality_ids, |out, id| out.long(*id));
-    out.optional(details.sort_order_id, Encoder::long);
-    out.optional(details.referenced_data_file.as_ref(), Encoder::bytes);
+    out.put_long(file.rows as i64);
+    out.put_long(file.bytes as i64);
+    let details = &file.details;
+    for counts in &details.counts {
+        put_some(out, counts, |out, (id, count)| {
+            [i64::from(*id), *count].into_iter().for_each(|it| out.put_long(it))
+        });
+    }
+    for bounds in &details.bounds {
+        put_some(out, bounds, |out, (id, bound)| {
+            out.put_long((*id).into());
+            out.put_bytes(bound);
+        });
+    }
+    out.put_optional(details.key_metadata.as_deref(), Encode::put_bytes);
+    put_some(out, &details.split_offsets, |out, offset| out.put_long(*offset));
+    put_some(out, &details.equality_ids, |out, id| out.put_long(*id));
+    out.put_optional(details.sort_order_id, Encode::put_long);
+    out.put_optional(details.referenced_data_file.as_deref().map(str::as_bytes), Encode::put_bytes);
 }
 
-fn encode_cell(out: &mut Encoder, of: Primitive, cell: Cell<'_>) {
+fn encode_cell(out: &mut Vec<u8>, of: Primitive, cell: Cell<'_>) {
     match (of, cell) {
-        (_, Cell::Long(number)) => out.long(number),
+        (_, Cell::Long(number)) => out.put_long(number),
         (Primitive::Decimal { precision, .. }, Cell::Decimal(number)) => {
-            out.0.extend_from_slice(&number.to_be_bytes()[16 - Primitive::decimal_bytes(precision)..]);
+            out.extend_from_slice(&number.to_be_bytes()[16 - Primitive::decimal_bytes(precision)..]);
         }
-        (Primitive::Uuid | Primitive::Fixed(_), Cell::Bytes(bytes)) => out.0.extend_from_slice(bytes),
-        (_, Cell::Bytes(bytes)) => out.bytes(bytes),
+        (Primitive::Uuid | Primitive::Fixed(_), Cell::Bytes(bytes)) => out.extend_from_slice(bytes),
+        (_, Cell::Bytes(bytes)) => out.put_bytes(bytes),
         // Avro has booleans and floats as bounds have them.
-        _ => out.0.extend(of.bound(cell).unwrap_or_default()),
+        _ => out.extend(of.bound(cell).unwrap_or_default()),
     }
 }
 
@@ -263,7 +268,7 @@ fn decode_file(it: Record<'_>, spec_id: i32) -> Option<DataFile> {
     }
     let mut partition = Partition::new();
     for (_, value) in Record::of(it.get("partition"))?.0 {
-        decode_cell(avro::chosen(value))?.write(&mut partition);
+        decode_cell(value)?.write(&mut partition);
     }
     let contents = [Content::Data, Content::PositionDeletes, Content::EqualityDeletes];
     Some(DataFile {
@@ -278,16 +283,17 @@ fn decode_file(it: Record<'_>, spec_id: i32) -> Option<DataFile> {
     })
 }
 
-fn decode_cell(value: &Value) -> Option<Cell<'_>> {
+fn decode_cell<'v>(value: &'v Datum<'v>) -> Option<Cell<'v>> {
     Some(match value {
-        Value::Null => Cell::Null,
-        Value::Boolean(truth) => Cell::Boolean(*truth),
-        Value::Float(number) => Cell::Double((*number).into()),
-        Value::Double(number) => Cell::Double(*number),
-        Value::String(text) => Cell::Bytes(text.as_bytes()),
-        Value::Bytes(bytes) | Value::Fixed(_, bytes) => Cell::Bytes(bytes),
-        Value::Uuid(uuid) => Cell::Bytes(uuid.as_bytes()),
-        Value::Decimal(number) => Cell::Decimal(decimal_from_bytes(&Vec::<u8>::try_from(number).ok()?)?),
-        _ => Cell::Long(avro::number(value)?),
+        Datum::Null => Cell::Null,
+        Datum::Boolean(truth) => Cell::Boolean(*truth),
+        Datum::Long(number) => Cell::Long(*number),
+        Datum::Float(number) => Cell::Double((*number).into()),
+        Datum::Double(number) => Cell::Double(*number),
+        Datum::Text(text) => Cell::Bytes(text.as_bytes()),
+        Datum::Bytes(bytes) => Cell::Bytes(bytes),
+        Datum::Uuid(bytes) => Cell::Bytes(bytes),
+        Datum::Decimal(bytes) => Cell::Decimal(decimal_from_bytes(bytes)?),
+        Datum::Array(_) | Datum::Map(_) | Datum::Record(_) => return None,
     })
 }

@@ -1,8 +1,9 @@
 //! Manifest lists: the manifests of one snapshot.
 
 use klamm_connect_api::Error;
+use klamm_formats::avro::{Codec, Encode, FileWriter};
 
-use super::avro::{self, Encoder, Record, list, optional, record, required};
+use super::avro::{self, Record, list, optional, record, required};
 use super::metadata::Snapshot;
 
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -41,35 +42,36 @@ impl Manifest {
 }
 
 pub(crate) fn encode(snapshot: &Snapshot, manifests: &[Manifest]) -> Vec<u8> {
-    let mut out = Encoder::default();
-    for manifest in manifests {
-        out.bytes(&manifest.path);
-        out.long(manifest.length);
-        out.long(manifest.spec_id);
-        out.long(manifest.has_deletes);
-        out.long(manifest.sequence_number);
-        out.long(manifest.min_sequence_number);
-        out.long(manifest.snapshot_id);
-        for [existing, added, deleted] in [manifest.files, manifest.rows] {
-            [added, existing, deleted].into_iter().for_each(|count| out.long(count));
-        }
-        out.optional(Some(&manifest.partitions), |out, ranges| out.array(ranges, encode_range));
-        out.optional(manifest.key_metadata.as_ref(), Encoder::bytes);
-    }
     let notes = [
         ("snapshot-id", snapshot.snapshot_id.to_string()),
         ("parent-snapshot-id", snapshot.parent_snapshot_id.map_or("null".to_owned(), |id| id.to_string())),
         ("sequence-number", snapshot.sequence_number.to_string()),
         ("format-version", "2".to_owned()),
     ];
-    out.into_file(&schema(), manifests.len(), &notes)
+    let mut file = FileWriter::new(&schema().to_string(), Codec::Null, &notes);
+    for manifest in manifests {
+        let out = file.next_record();
+        out.put_bytes(manifest.path.as_bytes());
+        out.put_long(manifest.length);
+        out.put_long(manifest.spec_id.into());
+        out.put_long(manifest.has_deletes.into());
+        out.put_long(manifest.sequence_number);
+        out.put_long(manifest.min_sequence_number);
+        out.put_long(manifest.snapshot_id);
+        for [existing, added, deleted] in [manifest.files, manifest.rows] {
+            [added, existing, deleted].into_iter().for_each(|count| out.put_long(count));
+        }
+        out.put_optional(Some(&manifest.partitions), |out, ranges| out.put_items(ranges, encode_range));
+        out.put_optional(manifest.key_metadata.as_deref(), Encode::put_bytes);
+    }
+    file.finish()
 }
 
-fn encode_range(out: &mut Encoder, range: &Range) {
-    out.0.push(range.has_null.into());
-    out.optional(range.has_nan, |out, has_nan| out.0.push(has_nan.into()));
-    out.optional(range.lower.as_ref(), Encoder::bytes);
-    out.optional(range.upper.as_ref(), Encoder::bytes);
+fn encode_range(out: &mut Vec<u8>, range: &Range) {
+    out.put_boolean(range.has_null);
+    out.put_optional(range.has_nan, Encode::put_boolean);
+    out.put_optional(range.lower.as_deref(), Encode::put_bytes);
+    out.put_optional(range.upper.as_deref(), Encode::put_bytes);
 }
 
 fn schema() -> serde_json::Value {

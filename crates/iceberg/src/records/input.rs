@@ -4,8 +4,7 @@ use klamm_columns::change::{Typed, UNAVAILABLE};
 use klamm_columns::logical::is_placeholder;
 use klamm_connect_api::Header;
 use klamm_connect_api::data::{Decimal, Schema, Value};
-
-use super::json::{Kind, Node};
+use klamm_formats::json::{Kind, Node};
 
 #[derive(Clone, Copy)]
 pub(super) enum Input<'r> {
@@ -44,7 +43,7 @@ impl<'r> Input<'r> {
                 Kind::Null => Scalar::Null,
                 Kind::True | Kind::False => Scalar::Boolean(node.kind() == Kind::True),
                 Kind::Number => Scalar::Digits(node.text()),
-                Kind::String | Kind::Escaped => Scalar::Text(node.text()),
+                Kind::String => Scalar::Text(node.text()),
                 Kind::Array | Kind::Object => Scalar::Other,
             },
             Self::Typed(Typed { value, .. }) => match value {
@@ -86,7 +85,7 @@ impl<'r> Input<'r> {
         Some(match self {
             Self::Json(node) if node.kind() == Kind::Object => {
                 let mut children = node.children();
-                let mut pairs = std::iter::from_fn(|| children.next().zip(children.next()));
+                let mut pairs = std::iter::from_fn(|| children.next_member());
                 pairs.try_for_each(|(key, value)| visit(name(key.text()), Self::Json(value)))
             }
             Self::Typed(Typed { value: Value::Struct(all), .. }) => {
@@ -143,7 +142,7 @@ impl<'r> Input<'r> {
         match (node.kind(), node.children().take(UNAVAILABLE.len() + 1)) {
             (Kind::Array, items) => is_placeholder(&Value::Array(items.map(text).collect())),
             (Kind::Object, members) => members.count() == 2 && self.field(UNAVAILABLE).is_some(),
-            (Kind::String | Kind::Escaped, _) => is_placeholder(&text(node)),
+            (Kind::String, _) => is_placeholder(&text(node)),
             _ => false,
         }
     }

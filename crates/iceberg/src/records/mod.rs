@@ -8,17 +8,17 @@ mod encode;
 pub(crate) mod evolve;
 mod infer;
 mod input;
-pub(crate) mod json;
 mod scalar;
 
 use klamm_columns::change::Typed;
 use klamm_connect_api::data::{self, SchemaAndValue};
 use klamm_connect_api::{Error, SinkRecord};
+use klamm_formats::json::Tape;
 
 use self::encode::StructWriter;
 use self::input::{Input, Scalar};
-use self::json::Tape;
 use crate::format::schema::{Field, Primitive, Schema, Type};
+use crate::limits::DEPTH_MAX;
 
 /// The column of a value that has no fields.
 const VALUE_COLUMN: &str = "value";
@@ -94,8 +94,10 @@ fn input<'r>(
     let unfit = || {
         Error::new(format!("{part}.format=json needs {part}.converter=ByteArrayConverter or StringConverter"))
     };
-    let parsed = tape.parse(data.value.as_bytes().ok_or_else(unfit)?);
-    parsed.map(Input::Json).map_err(|at| Error::data(format!("the {part} is no valid JSON at byte {at}")))
+    let parsed = tape.parse(data.value.as_bytes().ok_or_else(unfit)?, DEPTH_MAX);
+    parsed
+        .map(Input::Json)
+        .map_err(|error| Error::data(format!("the {part} is no valid JSON at byte {}", error.offset())))
 }
 
 /// Returns the new row of Debezium's envelope, and any other value as it is.

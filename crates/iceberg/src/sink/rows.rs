@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use klamm_connect_api::{Error, SinkRecord, data};
+use klamm_formats::json::Tape;
 
 use super::settings::Settings;
 use crate::format::metadata::NewTable;
 use crate::format::schema::Schema;
 use crate::limits::SAMPLE_RECORDS;
 use crate::records::evolve::{self, Wanted};
-use crate::records::json::Tape;
 use crate::records::{Change, declared};
 use crate::table::Target;
 use crate::table::writer::{Batch, Columns, Row};

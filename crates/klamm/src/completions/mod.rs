@@ -3,11 +3,10 @@
 
 mod names;
 
-use clap::{Args, CommandFactory, ValueEnum};
+use clap::{Args, ValueEnum};
 use clap_complete::Shell;
 
 pub(crate) use self::names::CompleteNames;
-use crate::cli::Cli;
 use crate::failure::Failure;
 use crate::output::Output;
 
@@ -33,7 +32,7 @@ enum SupportedShell {
 }
 
 impl Completions {
-    pub(crate) fn run(&self) -> Result<(), Failure> {
+    pub(crate) fn run(&self, mut commands: clap::Command) -> Result<(), Failure> {
         let shell = match self.shell {
             SupportedShell::Bash => Shell::Bash,
             SupportedShell::Zsh => Shell::Zsh,
@@ -41,7 +40,7 @@ impl Completions {
         };
         // In memory first: the generator panics where its writer fails, and a closed pipe is no bug.
         let mut script = Vec::new();
-        clap_complete::generate(shell, &mut Cli::command(), "klamm", &mut script);
+        clap_complete::generate(shell, &mut commands, "klamm", &mut script);
         let script = self.with_names(&String::from_utf8_lossy(&script));
         let mut output = Output::stdout();
         output.bytes(script.as_bytes())?;

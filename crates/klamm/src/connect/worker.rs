@@ -13,7 +13,7 @@ use crate::connection::{BOOTSTRAP_VARIABLE, with_ports};
 use crate::failure::{Failure, note};
 use crate::printable::printable;
 use crate::progress_line::ProgressLine;
-use crate::{environment, logging, noting_delay, signals};
+use crate::{logging, noting_delay, signals};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -84,7 +84,7 @@ impl WorkerOptions {
     /// Runs a worker until it is asked to stop.
     pub(super) async fn serve(&self, standalone: Option<Standalone>) -> Result<(), Failure> {
         let (began, shows_progress) = (Instant::now(), standalone.is_some());
-        environment::raise_open_files_limit();
+        klamm_node::process::raise_open_files_limit();
         let mut stop = pin!(signals::server_asked_to_stop());
         let worker = tokio::select! {
             started = noting_delay(self.start(standalone)) => started?,

@@ -1,19 +1,18 @@
-//! `klamm console`, and the console inside `klamm start` and `klamm cluster dev`.
+//! `klamm console`: the console in a process of its own.
 
 mod files;
-mod of_node;
 
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use klamm_client::SecuritySettings;
 use klamm_config::properties;
-use klamm_console::{Access, Config, Masks, OpenId, PASSWORD_MECHANISMS, Server};
+use klamm_console::{Access, Config, OpenId, PASSWORD_MECHANISMS, Server};
+use klamm_node::services::console::{password_mechanisms, read_masks, serve};
 
-pub(crate) use self::of_node::{LISTENER, OfNode, Running};
 use crate::arguments::key_value;
 use crate::connection::Connection;
-use crate::failure::{Context, Failure, note};
+use crate::failure::{Context, Failure};
 use crate::registry::RegistryAddress;
 use crate::signals::server_asked_to_stop;
 
@@ -128,7 +127,7 @@ impl Console {
         tokio::select! {
             biased;
             _ = server_asked_to_stop() => Ok(()),
-            failure = serve(server) => failure,
+            failure = serve(server) => Ok(failure?),
         }
     }
 
@@ -147,11 +146,6 @@ impl Console {
     }
 }
 
-async fn serve(server: Server) -> Result<(), Failure> {
-    note(&format!("the console is at {}", server.url()));
-    match server.serve().await.context(|| "the console cannot serve".to_owned())? {}
-}
-
 /// Credentials in the client's settings are never lent to visitors without `--no-login`.
 fn access(security: &SecuritySettings) -> Result<Access, Failure> {
     let has_certificate =
@@ -167,16 +161,6 @@ fn access(security: &SecuritySettings) -> Result<Access, Failure> {
         return Err(Failure::usage(format!("the console's login needs PLAIN or SCRAM; {remedy}")));
     }
     Ok(Access::Login(mechanisms))
-}
-
-fn password_mechanisms(list: &str) -> Vec<&'static str> {
-    let known = |name: &str| PASSWORD_MECHANISMS.into_iter().find(|it| it.eq_ignore_ascii_case(name.trim()));
-    list.split(',').filter_map(known).collect()
-}
-
-fn read_masks(path: &Path) -> Result<Masks, Failure> {
-    let reading = || format!("cannot read the masks in {}", path.display());
-    Masks::parse(&std::fs::read(path).context(reading)?).context(reading)
 }
 
 fn read_tls(path: &Path) -> Result<SecuritySettings, Failure> {

@@ -19,11 +19,14 @@ use klamm_config::load::{DEFAULT_DATA_DIR, Loaded, Options, load};
 use klamm_connect::Worker;
 use klamm_connect::config::Settings;
 use klamm_console::Access;
+use klamm_node::container;
+use klamm_node::process::supervisor;
+use klamm_node::services::validation;
 use tokio::sync::oneshot;
 
 use crate::failure::{Context, Failure};
 use crate::start::{all_problems, run_node};
-use crate::{block_on, container, logging, signals, supervisor, validation};
+use crate::{block_on, logging, signals};
 
 const EXAMPLES: &str = "\
 Examples:

@@ -15,7 +15,7 @@ use crate::consume::reader::Reader;
 use crate::consume::record::{Consumed, TimestampSource};
 use crate::failure::{Context, Failure};
 use crate::output::Output;
-use crate::random_uuid::random_uuid;
+use klamm_node::random_uuid;
 
 pub(super) const OPTIONS: &str = "topic= include= whitelist= partition= offset= from-beginning group= \
     max-messages= timeout-ms= isolation-level= consumer.config= consumer-property= property= formatter-property= \

@@ -1,6 +1,5 @@
 //! `klamm log`: the files of a broker, and its segments in tiered storage.
 
-mod catalog;
 mod checkpoint;
 mod dump;
 mod findings;
@@ -11,8 +10,6 @@ mod snapshot;
 mod verify;
 
 use clap::Subcommand;
-
-pub(crate) use catalog::read_catalog;
 
 use crate::failure::Failure;
 

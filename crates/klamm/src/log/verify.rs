@@ -14,7 +14,6 @@ use klamm_log::remote::{RemoteStore, SegmentReader, StoreError, parse_segment_fo
 use klamm_metadata::TopicIdPartition;
 use klamm_replica::tier::{Catalog, RemoteLog};
 
-use super::catalog::read_catalog;
 use super::dump::verify_folder;
 use super::findings::Report;
 use super::index::unreadable;
@@ -22,6 +21,7 @@ use crate::advice::sort_out;
 use crate::connection::Connection;
 use crate::failure::{Context, Failure};
 use crate::output::Output;
+use crate::remote_catalog::read_catalog;
 use crate::start::all_problems;
 use crate::topic::topics_matching;
 use crate::units::shown_bytes;

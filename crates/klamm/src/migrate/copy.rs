@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use klamm_mirror::exact::Report;
+use klamm_exact::Report;
 use tokio::time::{Instant, sleep};
 
 use super::Migrate;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use klamm_mirror::exact::Promotion;
+use klamm_exact::Promotion;
 use klamm_operations::definitions::Change;
 use klamm_operations::doctor::Report;
 use serde_json::json;

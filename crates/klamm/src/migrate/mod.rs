@@ -10,7 +10,6 @@ mod sides;
 use clap::{Args, Subcommand};
 
 use self::sides::Clusters;
-use crate::environment;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::question::Consent;
@@ -62,7 +61,7 @@ enum Step {
 
 impl Migrate {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
-        environment::raise_open_files_limit();
+        klamm_node::process::raise_open_files_limit();
         let mut output = Output::stdout();
         let outcome = match &self.step {
             None => self.plan_and_copy(&mut output).await,

@@ -1,13 +1,13 @@
 //! The old and the new cluster of a move, and the exact mirror between them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::Args;
-use klamm_client::Admin;
-use klamm_mirror::MirrorFile;
-use klamm_mirror::exact::{Environment, Mirror};
+use klamm_client::{Admin, AdminConfig};
+use klamm_config::pattern::Pattern;
+use klamm_exact::{Bandwidth, Environment, Filter, Flow, Mirror, Settings};
 use klamm_operations::definitions::{Change, Cluster, Options, Plan};
 use klamm_operations::migration::{Inventory, SCHEMAS_TOPIC, SOURCE_ALIAS};
 
@@ -91,29 +91,35 @@ impl Clusters {
         let old = self.old()?;
         let new =
             self.new_if_named()?.ok_or_else(|| Failure::usage("name the new cluster with --to HOST:PORT"))?;
-        let schemas = if old.registry.is_some() { format!(",{SCHEMAS_TOPIC}") } else { String::new() };
-        // MirrorMaker's defaults leave out Connect's groups and min.insync.replicas, and narrow the ACLs.
-        let fixed = [
-            ("clusters", format!("{OLD},{NEW}")),
-            (&format!("{OLD}->{NEW}.enabled"), "true".to_owned()),
-            ("topics.exclude", format!("__.*{schemas}")),
-            ("groups.exclude", "__.*".to_owned()),
-            ("config.properties.exclude", ".*\\.throttled\\.replicas".to_owned()),
-            ("sync.topic.acls.enabled", "false".to_owned()),
-        ];
-        let mut settings: BTreeMap<_, _> =
-            fixed.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
-        settings
-            .extend(throttle.map(|bytes| ("klamm.bandwidth.bytes.per.second".to_owned(), bytes.to_string())));
-        for side in [&old, &new] {
-            let own = side.connection.admin_settings()?.into_iter();
-            settings.extend(own.map(|(name, value)| match name.as_str() {
-                "bootstrap.servers" => (format!("{}.{name}", side.alias), value),
-                _ => (format!("{}.admin.{name}", side.alias), value),
-            }));
-        }
-        let mirror = Mirror::of_file(&MirrorFile::new(settings)?, &Environment::default())?.remove(0);
-        Ok(Move { old, new, mirror })
+        let schemas = old.registry.is_some().then_some(SCHEMAS_TOPIC);
+        let flow = Flow {
+            source: OLD.to_owned(),
+            target: NEW.to_owned(),
+            source_client: old.client_config()?,
+            target_client: new.client_config()?,
+            topics: all_but("topics", ["__.*"].into_iter().chain(schemas))?,
+            groups: all_but("groups", ["__.*"])?,
+            topic_configs: all_but("config.properties", [r".*\.throttled\.replicas"])?,
+            bandwidth: Bandwidth::new(throttle.map_or(0, i64::unsigned_abs)),
+            // A mirror narrows the ACLs, so they are copied with the definitions.
+            settings: Settings { acls_interval: None, ..Settings::default() },
+        };
+        Ok(Move { old, new, mirror: Mirror::new(flow, &Environment::default()) })
+    }
+}
+
+/// Returns a filter that passes all names but those that match one of the patterns.
+fn all_but<'p>(
+    setting: &'static str,
+    patterns: impl IntoIterator<Item = &'p str>,
+) -> Result<Filter, Failure> {
+    let patterns: Result<_, _> = patterns.into_iter().map(Pattern::new).collect();
+    Ok(Filter::new(setting, None, patterns.context(|| format!("the filter of {setting}"))?))
+}
+
+impl From<klamm_exact::Error> for Failure {
+    fn from(error: klamm_exact::Error) -> Self {
+        Self::new(error.to_string())
     }
 }
 
@@ -129,6 +135,12 @@ impl Side {
             Connection::patient(Some(servers.to_owned()), config.clone(), Vec::new()).impatient();
         let registry = RegistryAddress::named(registry.clone(), registry_config.clone())?;
         Ok(Self { alias, admin: connection.admin()?, connection, registry })
+    }
+
+    fn client_config(&self) -> Result<AdminConfig, Failure> {
+        let settings = self.connection.admin_settings()?;
+        AdminConfig::from_properties(settings.iter().map(|(name, value)| (name.as_str(), value.as_str())))
+            .context(|| format!("the {} cluster", self.alias))
     }
 
     pub(super) fn cluster(&self) -> Cluster<'_> {

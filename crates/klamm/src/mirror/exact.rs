@@ -27,8 +27,9 @@ impl FileOptions {
 /// Mirrors until the process is asked to stop.
 pub(super) async fn serve(file: &FileOptions, listen: Option<&str>) -> Result<(), Failure> {
     let mirrors = file.exact_mirrors()?;
+    let read = file.read()?;
     let node = match listen {
-        Some(address) => Some(Arc::new(Node::metrics_only(&file.read()?, address).await?)),
+        Some(address) => Some(Arc::new(Node::metrics_only(&read, address).await?)),
         None => None,
     };
     let names = mirrors
@@ -42,8 +43,8 @@ pub(super) async fn serve(file: &FileOptions, listen: Option<&str>) -> Result<()
     ));
     let (local, mut tasks) = (LocalSet::new(), JoinSet::new());
     for mirror in mirrors {
-        if let Some((node, mirror)) = node.clone().zip(Some(mirror.clone())) {
-            tasks.spawn_local_on(async move { mirror.publish_metrics(&node).await }, &local);
+        if let Some(node) = node.clone() {
+            tasks.spawn_local_on(node.publish_exact(&read, mirror.clone())?, &local);
         }
         tasks.spawn_local_on(async move { mirror.run().await }, &local);
     }

@@ -17,7 +17,7 @@ use klamm_mirror::{Flow, MirrorFile, Node};
 use crate::arguments::key_value;
 use crate::failure::{Context, Failure, note};
 use crate::output::Output;
-use crate::{environment, signals};
+use crate::signals;
 
 const READY_INTERVAL: Duration = Duration::from_millis(50);
 /// A start that takes so long says which flows it waits for.
@@ -83,7 +83,7 @@ struct FileOptions {
 
 impl Mirror {
     pub(crate) fn run(&self) -> Result<(), Failure> {
-        environment::raise_open_files_limit();
+        klamm_node::process::raise_open_files_limit();
         let runtime = tokio::runtime::Runtime::new().context(|| "cannot start the threads".to_owned())?;
         let mut output = Output::stdout();
         runtime.block_on(self.dispatch(&mut output)).and(output.flush())

@@ -51,16 +51,18 @@ pub(super) struct Watched {
 impl Watched {
     /// Returns the enabled flows, and their ways back.
     pub(super) fn all(file: &FileOptions) -> Result<Vec<Self>, Failure> {
-        let mirrors = file.exact_mirrors()?.into_iter();
-        mirrors.map(|exact| Ok(Self { observer: Observer::new(exact.flow())?, exact })).collect()
+        let (mirrors, read) = (file.exact_mirrors()?.into_iter(), file.read()?);
+        mirrors.map(|exact| Ok(Self { observer: Observer::new(&read.flow_of(&exact)?)?, exact })).collect()
     }
 
     /// Reads a flow as an exact mirror if its target has such copies. `None` for a way back without any.
     pub(super) async fn report(&mut self) -> Option<Report> {
         let of_status = |status| Report { status, ..Report::default() };
         let report = match self.exact.roles().await.is_ok_and(|roles| !roles.is_empty()) {
-            true => self.exact.report().await,
-            false if self.exact.is_enabled() => self.observer.status().await.map(of_status),
+            true => self.exact.report().await.map_err(|error| error.to_string()),
+            false if self.exact.is_enabled() => {
+                self.observer.status().await.map(of_status).map_err(|error| error.to_string())
+            }
             false => return None,
         };
         Some(report.unwrap_or_else(|error| of_status(FlowStatus::unknown(self.exact.flow(), &error))))

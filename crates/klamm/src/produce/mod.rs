@@ -27,8 +27,8 @@ use crate::produce::input::Delimiter;
 use crate::produce::record::{Defaults, Header};
 use crate::produce::source::Format;
 use crate::produce::text::TextFormat;
-use crate::random_uuid::random_uuid;
 use crate::signals::asked_to_stop;
+use klamm_node::random_uuid;
 
 const EXAMPLES: &str = "\
 Examples:

@@ -12,7 +12,7 @@ use crate::connection::Connection;
 use crate::count::counted;
 use crate::failure::{Context, Failure};
 use crate::output::Output;
-use crate::question::Consent;
+use crate::question::{Consent, listed};
 
 const EXAMPLES: &str = "\
 Without --execute nothing is changed: the plan is printed. Stop all instances first.
@@ -22,7 +22,7 @@ Examples:
   klamm streams reset word-count --execute
   # the same with the input of the last two days
   klamm streams reset word-count --from 2d --execute
-  # keep state and offsets, and accept a version with other topics
+  # keep offsets and the stores whose names stay, and accept a version with other topics
   klamm streams reset word-count --topology-only --execute
 
 Output topics are kept. Rust instances discard their local stores by themselves; Java ones need cleanUp().";
@@ -72,12 +72,41 @@ impl Reset {
         output.line(format!("forget the topology of {}", self.application))?;
         if !self.topology_only {
             self.begin_anew(&admin, &application, &inputs, &mut output).await?;
-        } else if self.execute {
-            let converted = tokio::time::timeout(CONVERSION_TIME_MAX, self.forget_topology(&inputs)).await;
-            converted.context(|| format!("cannot join group {}", self.application))??;
+        } else {
+            self.keep_state(&application, &inputs, &mut output).await?;
         }
         output.line(if self.execute { "Done." } else { "Nothing was changed; add --execute to do it." })?;
         output.flush()
+    }
+
+    /// Only the next version knows which stores it keeps, so this names them all.
+    async fn keep_state(
+        &self,
+        application: &StreamsApplication,
+        inputs: &[&String],
+        output: &mut Output,
+    ) -> Result<(), Failure> {
+        let changelogs = application.subtopologies.iter().flat_map(|part| &part.changelogs);
+        let changelogs: Vec<_> = changelogs.map(|topic| topic.name.as_str()).collect();
+        for topic in &changelogs {
+            output.line(format!("keep topic {topic}; a version without that store abandons its state"))?;
+        }
+        output.flush()?;
+        if !self.execute {
+            return Ok(());
+        }
+        if !changelogs.is_empty() {
+            self.consent.confirm(|| {
+                format!(
+                    "The next version of {} starts a store empty if its name has changed. An unnamed store gets \
+                     another name when an operator is added before it. The present changelogs are:{}",
+                    self.application,
+                    listed(&changelogs)
+                )
+            })?;
+        }
+        let converted = tokio::time::timeout(CONVERSION_TIME_MAX, self.forget_topology(inputs)).await;
+        converted.context(|| format!("cannot join group {}", self.application))?
     }
 
     async fn begin_anew(

@@ -8,7 +8,7 @@ use klamm_replica::tier::{Backlog, Catalog};
 use serde_json::Value;
 
 use crate::connection::Connection;
-use crate::log::read_catalog;
+use crate::remote_catalog::read_catalog;
 use crate::table::Table;
 use crate::units::shown_bytes;
 

@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use crate::bad_input::broker::Broker;
 use crate::binary::Run;
@@ -13,15 +13,14 @@ struct SmallVolume {
 }
 
 impl SmallVolume {
-    /// None where mounting is not permitted.
-    fn mount() -> Option<Self> {
+    fn mount() -> Self {
         let folder = tempfile::tempdir().unwrap();
         let mounted = Command::new("mount")
             .args(["-t", "tmpfs", "-o", "size=8m", "klamm-test"])
             .arg(folder.path())
-            .stderr(Stdio::null())
             .status();
-        mounted.is_ok_and(|status| status.success()).then_some(Self { folder })
+        assert!(mounted.unwrap().success(), "mounting needs root, or `unshare --map-root-user --mount`");
+        Self { folder }
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -37,12 +36,9 @@ impl Drop for SmallVolume {
 }
 
 #[test]
-#[expect(clippy::print_stderr, reason = "a test that is skipped says so")]
+#[ignore = "needs the right to mount; `.ci/run` runs it"]
 fn a_full_disk_refuses_records_and_takes_them_again_when_there_is_room() {
-    let Some(volume) = SmallVolume::mount() else {
-        eprintln!("skipped: mounting a small volume is not permitted here");
-        return;
-    };
+    let volume = SmallVolume::mount();
     let ballast = volume.path("ballast");
     fs::write(&ballast, vec![1; 3 << 20]).unwrap();
     let broker = Broker::start(&volume.path("data"));
@@ -72,12 +68,9 @@ fn a_full_disk_refuses_records_and_takes_them_again_when_there_is_room() {
 
 /// Only a node that runs can delete what fills its disk.
 #[test]
-#[expect(clippy::print_stderr, reason = "a test that is skipped says so")]
+#[ignore = "needs the right to mount; `.ci/run` runs it"]
 fn a_node_starts_on_a_full_disk() {
-    let Some(volume) = SmallVolume::mount() else {
-        eprintln!("skipped: mounting a small volume is not permitted here");
-        return;
-    };
+    let volume = SmallVolume::mount();
     let broker = Broker::start(&volume.path("data"));
     broker.out(&["topic", "create", "kept"], b"");
     broker.out(&["produce", "kept"], b"0 kept\n");

@@ -1,20 +1,18 @@
 //! Users, ACLs, quotas and tokens from the command line. The commands of the manual are run as they stand.
 
 use std::fs;
-use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
+
+use klamm_peers::launcher::free_ports_in_steps;
 
 use super::manual::{bash, blocks};
 use crate::binary::{Run, klamm};
 use crate::broker::Broker;
 
-/// Returns the first digits of two ranges whose ports that end in 1, 2 and 3 are free.
+/// Returns the first digits of two ranges whose ports that end in 1, 2 and 3 are reserved.
 fn free_port_prefixes() -> [String; 2] {
-    let is_free =
-        |prefix: &u16| (1..=3).all(|last| TcpListener::bind(("127.0.0.1", prefix * 10 + last)).is_ok());
-    let mut free = (2550 + (std::process::id() % 20) as u16 * 2..2600).filter(is_free);
-    [(); 2].map(|()| free.next().unwrap().to_string())
+    [(); 2].map(|()| (free_ports_in_steps(10, &[1, 2, 3]).unwrap() / 10).to_string())
 }
 
 /// A reader takes longer between two blocks than the brokers need to apply a change. A script has to wait

@@ -25,12 +25,17 @@ fn start(data: &Path) -> (Broker, [String; 3]) {
     while !said.contains("everything is ready") {
         assert_ne!(log.read_line(&mut said).unwrap(), 0, "{said}");
     }
+    assert_eq!(
+        said.starts_with("klamm: this build is not optimised"),
+        env!("KLAMM_OPT_LEVEL") == "0",
+        "{said}"
+    );
     drop(read_aside(Some(log)));
     let of = |part| said.lines().find_map(|line| line.strip_prefix(part)).unwrap().trim().to_owned();
     (Broker { process, address: of("  broker") }, ["  registry", "  Connect", "  console"].map(of))
 }
 
-fn get(url: &str, path: &str) -> String {
+pub(super) fn get(url: &str, path: &str) -> String {
     let (mut stream, mut page) =
         (TcpStream::connect(url.trim_start_matches("http://")).unwrap(), String::new());
     write!(stream, "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").unwrap();

@@ -1,7 +1,6 @@
 //! Runs the commands of the manual as they stand.
 
 use std::fs::{self, File};
-use std::net::TcpListener;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -55,10 +54,7 @@ until_done() { until bash -ec "$1"; do sleep 0.2; done; }
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "only Linux answers on all of 127.0.0.0/8")]
 fn a_cluster_is_started_restarted_grown_mended_and_shrunk() {
-    let is_free =
-        |port: &u16| (1..=4).all(|host| TcpListener::bind((format!("127.0.0.{host}"), *port)).is_ok());
-    let mut ports = (26100..26200).filter(is_free).map(|port| port.to_string());
-    let (broker, controller) = (ports.next().unwrap(), ports.next().unwrap());
+    let [broker, controller] = [(); 2].map(|()| klamm_peers::launcher::free_port().unwrap().to_string());
     let local = |text: &String| {
         text.replace("10.0.0.", "127.0.0.").replace("9092", &broker).replace("9093", &controller)
     };

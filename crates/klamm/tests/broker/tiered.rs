@@ -381,7 +381,8 @@ fn a_store_that_is_not_the_clusters_gets_no_copy() {
             fs::create_dir(&cluster).unwrap();
             fs::write(cluster.join("klamm-store"), "of another store").unwrap();
         }
-        let metrics = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let metrics =
+            std::net::SocketAddr::from(([127, 0, 0, 1], klamm_peers::launcher::free_port().unwrap()));
         let it = Tiered {
             broker: launch_with(root.path(), &[&format!("klamm.metrics.listener={metrics}")]),
             root,
@@ -406,7 +407,7 @@ fn a_topic_that_is_deleted_while_the_store_is_away_leaves_the_right_store() {
     let (store, away) = (root.path().join("store"), root.path().join("away"));
     fs::rename(&store, &away).unwrap();
     fs::create_dir(&store).unwrap();
-    let metrics = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let metrics = std::net::SocketAddr::from(([127, 0, 0, 1], klamm_peers::launcher::free_port().unwrap()));
     let it =
         Tiered { broker: launch_with(root.path(), &[&format!("klamm.metrics.listener={metrics}")]), root };
     it.broker.out(&["topic", "delete", "t"]);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use klamm_client::{
     Consumer, ConsumerConfig, Event, GroupOffset, Producer, ProducerConfig, ProducerRecord, TopicPartition,
@@ -116,7 +116,8 @@ fn produce_writes_all_input_or_nothing() {
     let mut input = running.stdin.take().unwrap();
     input.write_all(b"k:interrupted\n").unwrap();
     BufReader::new(running.stdout.as_mut().unwrap()).read_line(&mut String::new()).unwrap();
-    assert!(Command::new("kill").arg(running.id().to_string()).status().unwrap().success());
+    rustix::process::kill_process(rustix::process::Pid::from_child(&running), rustix::process::Signal::TERM)
+        .unwrap();
     assert_eq!(running.wait().unwrap().code(), Some(1));
     assert!(!broker.out(&["transaction", "list"]).contains("Ongoing"));
 

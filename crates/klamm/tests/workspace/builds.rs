@@ -15,7 +15,9 @@ fn packages_with_features(selection: &str) -> BTreeSet<String> {
 fn the_tests_of_one_crate_compile_nothing_again() {
     let all = packages_with_features("--workspace");
     let mut broken = BTreeSet::new();
-    for member in members().iter().filter(|member| !member.name.ends_with("features")) {
+    // These two are built without the services by default, so that a user's test stays small.
+    let is_lean = |name: &str| name.ends_with("features") || ["node", "embedded"].contains(&name);
+    for member in members().iter().filter(|member| !is_lean(&member.name)) {
         let prefix = if member.name == "klamm" { "" } else { "klamm-" };
         let own = packages_with_features(&format!("--package={prefix}{}", member.name));
         broken.extend(own.difference(&all).map(|line| format!("{line} in the tests of {}", member.name)));
@@ -69,9 +71,11 @@ const FORCED: [(&str, &str); 4] = [
 #[test]
 fn a_users_library_forces_only_the_listed_features() {
     let mut broken = BTreeSet::new();
-    for library in ["klamm-client", "klamm-streams", "klamm-embedded"] {
-        let tree =
-            cargo(&["tree", "-p", library, "--all-features", "--prefix=none", "-enormal", "-f{p} {f}"]);
+    for library in ["klamm-client", "klamm-streams", "klamm-serdes", "klamm-embedded"] {
+        let mut arguments = vec!["tree", "-p", library, "--prefix=none", "-enormal", "-f{p} {f}"];
+        // The embedded broker's feature `services` brings the registry's server, whose needs docs/embedded.md names.
+        arguments.extend((library != "klamm-embedded").then_some("--all-features"));
+        let tree = cargo(&arguments);
         assert!(
             tree.contains(
                 "

@@ -4,6 +4,8 @@
 
 mod broker_folders;
 mod builds;
+mod circles;
+mod imports;
 mod patterns;
 
 use std::collections::BTreeMap;
@@ -34,25 +36,50 @@ const PROGRAMS: &[(&str, &[&str])] = &[
         "broker",
         &["quorum", "controller", "replica", "coordinator", "security", "log", "net", "http", "login"],
     ),
+    ("formats", &[]),
+    ("serdes", &["formats", "net", "http"]),
     ("streams", &["client", "http"]),
     ("operations", &["client", "registry"]),
-    ("connect-api", &["client", "http"]),
+    ("connect-api", &["formats", "client", "http"]),
     ("connect", &["connect-api", "client", "net", "http"]),
     ("columns", &["connect-api"]),
-    ("iceberg", &["columns", "remote", "connect-api", "client", "http"]),
-    ("connectors", &["iceberg", "columns", "remote", "connect-api", "client", "net", "http"]),
-    ("registry", &["client", "security", "net", "http"]),
+    ("iceberg", &["formats", "columns", "remote", "connect-api", "client", "http"]),
+    ("connectors", &["formats", "iceberg", "columns", "remote", "connect-api", "client", "net", "http"]),
+    ("registry", &["serdes", "formats", "client", "security", "net", "http"]),
     ("rest", &["registry", "client", "net", "http"]),
-    ("converters", &["connect-api", "registry", "http"]),
-    ("embedded", &["broker", "client", "log", "net"]),
+    ("converters", &["connect-api", "serdes", "formats", "http"]),
+    (
+        "node",
+        &[
+            "broker",
+            "client",
+            "operations",
+            "registry",
+            "serdes",
+            "rest",
+            "console",
+            "remote",
+            "login",
+            "http",
+            "security",
+            "log",
+            "net",
+        ],
+    ),
+    ("embedded", &["node", "broker", "client", "log", "net"]),
     ("remote", &["log", "net", "http"]),
-    ("filter", &[]),
-    ("console", &["operations", "filter", "connect-api", "registry", "client", "net", "http", "security"]),
-    ("backup", &["mirror", "operations", "remote", "client", "log"]),
-    ("mirror", &["connect", "connect-api", "client", "net"]),
+    ("filter", &["formats"]),
+    (
+        "console",
+        &["formats", "operations", "filter", "connect-api", "registry", "client", "net", "http", "security"],
+    ),
+    ("exact", &["client", "net"]),
+    ("backup", &["exact", "operations", "remote", "client", "log"]),
+    ("mirror", &["exact", "connect", "connect-api", "client", "net"]),
     (
         "klamm",
         &[
+            "node",
             "backup",
             "broker",
             "client",
@@ -61,6 +88,7 @@ const PROGRAMS: &[(&str, &[&str])] = &[
             "connectors",
             "iceberg",
             "mirror",
+            "exact",
             "converters",
             "registry",
             "rest",
@@ -142,9 +170,9 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
-/// Returns what a command of cargo prints.
+/// Returns what a command of cargo prints. It may download crates: no test build needs those of all features.
 fn cargo(arguments: &[&str]) -> String {
-    let output = Command::new(env!("CARGO")).args(arguments).arg("--offline").current_dir(root()).output();
+    let output = Command::new(env!("CARGO")).args(arguments).arg("--locked").current_dir(root()).output();
     let output = output.unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap()
@@ -294,6 +322,29 @@ fn arrows_go_downwards_only() {
 }
 
 #[test]
+fn backup_and_migration_do_not_depend_on_connect() {
+    const OF_CONNECT: [&str; 3] = ["connect", "connect-api", "mirror"];
+    let members = members();
+    let mut below = vec!["backup", "exact", "operations"];
+    let mut broken = Vec::new();
+    while let Some(name) = below.pop() {
+        let Some(member) = members.iter().find(|member| member.name == name) else { continue };
+        let used = member.dependencies.iter().map(String::as_str).filter(|used| *used != name);
+        let (wrong, others): (Vec<_>, Vec<_>) = used.partition(|used| OF_CONNECT.contains(used));
+        broken.extend(wrong.iter().map(|used| format!("{name} depends on {used}")));
+        below.extend(others);
+    }
+    let binary = members.iter().find(|member| member.name == "klamm").unwrap();
+    for (path, text) in sources(binary) {
+        let is_command = path.contains("/src/backup/") || path.contains("/src/migrate/");
+        if is_command && (text.contains("klamm_connect") || text.contains("klamm_mirror")) {
+            broken.push(format!("{path} uses Connect"));
+        }
+    }
+    assert_none(broken, "backups and migrations stand on exact mirrors alone");
+}
+
+#[test]
 fn vocabulary_and_machines_stay_away_from_the_world() {
     let inner = |member: &Member| VOCABULARY.contains(&&*member.name) || MACHINES.contains(&&*member.name);
     let mut broken = Vec::new();
@@ -422,4 +473,18 @@ fn names_say_what_is_inside() {
         }
     }
     assert_none(broken, "a name tells a reader what to expect");
+}
+
+#[test]
+fn only_remote_opens_a_bucket() {
+    const OPENERS: [&str; 4] =
+        ["AmazonS3Builder", "GoogleCloudStorageBuilder", "MicrosoftAzureBuilder", "LocalFileSystem"];
+    let mut broken = Vec::new();
+    for member in members().iter().filter(|member| member.name != "remote") {
+        for (path, text) in sources(member).iter().filter(|(path, _)| path.contains("/src/")) {
+            let opening = code(text).filter(|(_, line)| OPENERS.iter().any(|opener| names(line, opener)));
+            broken.extend(opening.map(|(number, _)| format!("{path}:{number}")));
+        }
+    }
+    assert_none(broken, "klamm-remote has the credentials, retries and guards that every store needs");
 }

@@ -34,15 +34,14 @@ pub use describe::{DirectoryDescription, ReplicaDescription};
 pub use directory::LogDirectory;
 pub use load::{LoadReport, Loading};
 pub use movement::{Copied, Move, MoveError};
-pub(crate) use room::has_room;
 
 use crate::checkpoint::{MetaProperties, PARTITION_METADATA_FILE, PartitionMetadata};
 use crate::config::LogConfig;
 use crate::disk::Disk;
 use crate::error::StorageError;
+use crate::files::open_files::{OpenFiles, SparingDisk};
 use crate::log::{Log, LogOpening, RecoveryReport};
 use crate::names::{FolderKind, TopicPartition, folder_name};
-use crate::open_files::{OpenFiles, SparingDisk};
 use crate::volume::Volume;
 use failures::FailureListener;
 use parallel::in_parallel;

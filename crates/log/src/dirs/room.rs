@@ -7,16 +7,9 @@
 use std::path::Path;
 
 use super::{LogDirectory, LogDirs};
-use crate::bounds::ROOM_BYTES_MIN;
-use crate::disk::Disk;
 use crate::error::StorageError;
 use crate::names::{FileKind, FolderKind, TopicPartition, file_name, parse_file_name, parse_folder_name};
-
-/// Whether the volume that holds a folder has the room that a start needs. Where that cannot be asked it is
-/// assumed.
-pub(crate) fn has_room(disk: &dyn Disk, dir: &Path) -> bool {
-    disk.space(dir).map_or(true, |space| space.usable_bytes >= ROOM_BYTES_MIN)
-}
+use crate::volume::has_room;
 
 impl LogDirs {
     /// Removes indexes of finished segments where a disk is full, until there is room for a start. To be

@@ -327,8 +327,8 @@ mod tests {
     use super::*;
     use crate::disk::RealDisk;
     use crate::files::Home;
+    use crate::files::open_files::OpenFiles;
     use crate::names::FileKind;
-    use crate::open_files::OpenFiles;
 
     /// An index of a segment at 100 with these relative offsets, its positions a thousand apart; and the
     /// folder it is in.

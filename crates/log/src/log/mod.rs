@@ -88,7 +88,8 @@ pub struct Log {
     prepared: Mutex<Option<ShortenedCopy>>,
     /// The first offset that a loss of power took from the middle of the log.
     gap: AtomicI64,
-    is_uncleanable: AtomicBool,
+    /// What made the latest round of compaction fail.
+    damage: Mutex<Option<compaction::Damage>>,
     /// The segment that was said last to be kept by times in the future, by its base offset; −1 for none.
     kept_by_future: AtomicI64,
     /// A write or sync failed in a way that leaves unknown what is on the device: nothing more may be

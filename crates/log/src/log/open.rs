@@ -18,8 +18,8 @@ use crate::disk::Disk;
 use crate::epochs::{LEADER_EPOCH_CHECKPOINT, LeaderEpochs};
 use crate::error::StorageError;
 use crate::files::Home;
+use crate::files::open_files::OpenFiles;
 use crate::names::{CLEANED_SUFFIX, DELETED_SUFFIX, FileKind, SWAP_SUFFIX, file_name, parse_file_name};
-use crate::open_files::OpenFiles;
 use crate::producers::ProducerStates;
 use crate::segment::{Appender, Segment};
 
@@ -186,7 +186,7 @@ impl Log {
             withdrawals: AtomicU64::new(0),
             prepared: Mutex::default(),
             gap: AtomicI64::new(report.gap.unwrap_or(NO_GAP)),
-            is_uncleanable: AtomicBool::new(false),
+            damage: Mutex::new(None),
             kept_by_future: AtomicI64::new(-1),
             is_failed: AtomicBool::new(false),
         };

@@ -12,13 +12,13 @@ use std::sync::Arc;
 use super::open::{Listing, LogOpening, RecoveryReport, Truncation};
 use super::snapshots::{self, Snapshots};
 use super::{Segments, floor};
-use crate::dirs::has_room;
 use crate::epochs::LeaderEpochs;
 use crate::error::StorageError;
 use crate::files::Home;
 use crate::producers::{EndMarker, ProducerStates, Rules, Staged};
 use crate::scan::BatchEntry;
 use crate::segment::{RecoveryStart, Segment};
+use crate::volume::has_room;
 
 pub(super) struct Recovery<'a> {
     pub(super) home: &'a Arc<Home>,

@@ -15,9 +15,9 @@ use crate::bounds::SUMMARY_PRODUCERS_MAX;
 use crate::disk::Disk;
 use crate::epochs::{EpochStart, LeaderEpochs};
 use crate::files::Home;
+use crate::files::open_files::OpenFiles;
 use crate::index::TimestampOffset;
 use crate::names::{FileKind, file_name, parse_file_name};
-use crate::open_files::OpenFiles;
 use crate::producers::{ProducerStates, read_snapshot, snapshot};
 use crate::segment::Segment;
 

@@ -14,8 +14,8 @@ use super::snapshots::Snapshots;
 use super::{DeletedSegments, Log, NO_GAP, State};
 use crate::epochs::EpochStart;
 use crate::error::StorageError;
+use crate::names::RemoteFile;
 use crate::producers::{ProducerState, ProducerStates, read_snapshot, snapshot};
-use crate::remote::RemoteFile;
 use crate::segment::{Appender, Segment};
 use crate::{checkpoint, disk};
 

@@ -9,39 +9,10 @@ use std::ops::Range;
 use klamm_protocol::Uuid;
 
 use crate::epochs::LEADER_EPOCH_CHECKPOINT;
-use crate::names::{FileKind, file_name};
+use crate::names::{FileKind, RemoteFile, file_name};
 
 /// Characters of an id in text.
 const ID_CHARS: usize = 22;
-
-/// A file of a remote segment.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum RemoteFile {
-    /// The batches.
-    Log,
-    /// The offset index.
-    OffsetIndex,
-    /// The time index.
-    TimeIndex,
-    /// The aborted transactions.
-    TransactionIndex,
-    /// The producers at the segment's end.
-    Snapshot,
-    /// The leader epochs from the log start to the segment's end.
-    LeaderEpochs,
-}
-
-impl RemoteFile {
-    /// All files, in the order in which their sizes are listed.
-    pub const ALL: [Self; 6] = [
-        Self::Log,
-        Self::OffsetIndex,
-        Self::TimeIndex,
-        Self::TransactionIndex,
-        Self::Snapshot,
-        Self::LeaderEpochs,
-    ];
-}
 
 /// The objects of one segment.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -11,9 +11,10 @@ use std::future::Future;
 use std::ops::Range;
 use std::pin::Pin;
 
+pub use crate::names::RemoteFile;
 pub use bytes::Bytes;
 pub use layout::{
-    RemoteFile, SegmentObjects, marker_key, parse_partition_folder, parse_segment_folder, partition_folder,
+    SegmentObjects, marker_key, parse_partition_folder, parse_segment_folder, partition_folder,
     segment_folder,
 };
 pub use reader::{Block, BlockSource, RemoteBatches, SegmentReader};

@@ -20,7 +20,7 @@ pub struct Endpoint {
 enum Place {
     File(String),
     #[cfg(feature = "oauth")]
-    Http(http::Server),
+    Http(Box<http::Server>),
 }
 
 /// A form to post, with the value of its `Authorization` header.
@@ -40,7 +40,7 @@ impl Endpoint {
         let place = match url.split_once(':') {
             Some(("file", path)) => Place::File(path.strip_prefix("//").unwrap_or(path).to_owned()),
             #[cfg(feature = "oauth")]
-            Some(("http" | "https", _)) => Place::Http(http::Server::new(settings, setting, url)?),
+            Some(("http" | "https", _)) => Place::Http(Box::new(http::Server::new(settings, setting, url)?)),
             #[cfg(not(feature = "oauth"))]
             Some(("http" | "https", _)) => {
                 return Err(SettingError::new(setting, "HTTP needs the cargo feature `oauth`"));

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use klamm_client::unstable::{Write, send_mirror_writes};
 use klamm_client::*;
-use klamm_metadata::mirror_state::{MIRROR_STATE, MirrorState};
-use klamm_protocol::messages::ProduceRequest;
-use klamm_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use klamm_metadata::mirror_state::MIRROR_STATE;
+use klamm_protocol::extensions::old_spellings::mirror_commit;
 use klamm_records::{BatchBuilder, MirrorAction, MirrorWrite, NewRecord};
 
 use crate::exact::clusters::*;
@@ -15,14 +15,12 @@ async fn append(site: &Site, mirror_epoch: i32, end_offset: i64, offset: i64) ->
     let mut batch = BatchBuilder::new(offset);
     batch.append(&NewRecord { value: Some(b"lost"), ..NewRecord::default() });
     let action = MirrorAction::Append { end_offset, log_start_offset: 0, batches: batch.build().into() };
-    let records = Some(MirrorWrite { mirror_epoch, action }.encode(Compression::None.into()).into());
+    let bytes = MirrorWrite { mirror_epoch, action }.encode(Compression::None.into());
     let topic = site.admin.describe_topics(["t"]).await.unwrap().remove(0).1.unwrap();
-    let partition_data = vec![PartitionProduceData { index: 0, records }];
-    let topic_data = vec![TopicProduceData { topic_id: topic.id, partition_data, ..Default::default() }];
-    let request =
-        ProduceRequest { acks: MirrorWrite::ACKS, timeout_ms: 30_000, topic_data, ..Default::default() };
+    let writes = vec![Write { topic_id: topic.id, partition: 0, bytes }];
     let leader = site.admin.connection(topic.partitions[0].leader).await.unwrap();
-    leader.call(&request).await.unwrap().responses[0].partition_responses[0].error_code
+    let sent = send_mirror_writes(&leader, writes, 30_000).await.unwrap();
+    sent.outcomes().await.unwrap().remove(0).err().unwrap_or_default()
 }
 
 fn acl(principal: &str, operation: AclOperation, permission: Permission) -> Acl {
@@ -57,7 +55,7 @@ async fn a_copy_refuses_producers_and_stale_mirrors() {
     assert_eq!(append(&b, 1, 2, 2).await, ErrorCode::FENCED_LEADER_EPOCH);
     assert_eq!(append(&b, 3, 2, 2).await, ErrorCode::POLICY_VIOLATION);
     b.create("u", &[], "a").await;
-    let stale = GroupOffset { leader_epoch: Some(MirrorState::commit_epoch(1)), ..GroupOffset::new(0) };
+    let stale = GroupOffset { leader_epoch: Some(mirror_commit::leader_epoch(1)), ..GroupOffset::new(0) };
     let offsets = BTreeMap::from([(first("t"), stale), (first("u"), GroupOffset::new(0))]);
     let committed = BTreeMap::from_iter(b.admin.alter_group_offsets("g", &offsets).await.unwrap());
     assert_eq!(committed[&first("t")].clone().unwrap_err().code, ErrorCode::FENCED_LEADER_EPOCH);

@@ -4,3 +4,4 @@ mod clusters;
 mod copying;
 mod failing_over;
 mod guards;
+mod spellings;

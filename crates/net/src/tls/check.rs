@@ -3,11 +3,11 @@
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 
 use super::CertificateNames;
-use super::error::fault;
 use super::java::{self, Role};
 use super::store::{self, Identity};
 use super::trust::Trust;
 use super::x509::certificate::Certificate;
+use crate::tls_failure::fault;
 use crate::{SecuritySettings, SettingError};
 
 /// The certificates that one side would show, its own first.

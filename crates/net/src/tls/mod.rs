@@ -20,7 +20,6 @@ mod check;
 mod connector;
 #[cfg(feature = "pkcs12")]
 mod encryption;
-mod error;
 mod java;
 mod jks;
 mod pem;
@@ -32,7 +31,6 @@ mod provider;
 mod rare;
 mod renewal;
 mod store;
-mod stream;
 mod suites;
 mod trust;
 #[doc(hidden)]
@@ -43,10 +41,11 @@ mod x509;
 
 #[cfg(not(feature = "pkcs12"))]
 use self::{absent as encryption, absent as pkcs12, absent as rare};
+pub use crate::stream::TlsStream;
+pub use crate::tls_failure::TlsFailure;
 pub use acceptor::TlsAcceptor;
 pub use check::{Chain, Judge};
 pub use connector::TlsConnector;
-pub use error::TlsFailure;
 pub use java::CHECK_REVOCATION;
 pub use process::{install_provider, machine_config, machine_roots};
 pub(crate) use provider::provider;
@@ -54,5 +53,4 @@ pub(crate) use provider::provider;
 pub use rare::verify_es512;
 pub use renewal::RenewingAcceptor;
 pub use store::StoreDigest;
-pub use stream::TlsStream;
 pub use x509::names::CertificateNames;

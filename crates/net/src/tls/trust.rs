@@ -13,12 +13,12 @@ use std::sync::{Arc, PoisonError, RwLock};
 use rustls::CertificateError;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 
-use super::error::refusal;
 use super::java::{self, CHECK_REVOCATION, Revocations, Role, Search};
 use super::store;
 use super::web::{self, Anchors};
 use super::x509::certificate::Certificate;
 use super::x509::names::{CertificateNames, GeneralName};
+use crate::tls_failure::refusal;
 use crate::{SecuritySettings, SettingError};
 
 /// The trust store and the revocation lists.

@@ -1,12 +1,19 @@
 //! The balancer's throttles. They are recognisable, so that a successor takes off exactly these.
 //!
 //! In a topic's list of throttled replicas, the balancer's entries follow [`MARK`], which names no replica.
-//! Its rates end in [`RATE_ENDING`]. Entries and rates of users are left as they are.
+//! The setting [`OWN_RATES`] names its rates, and is written in one change with them. Entries and rates of users
+//! are left as they are.
+//!
+//! Apache Kafka and Klamm 75f4ba5 cannot show that setting, and a balancer of 75f4ba5 does not write it. There the
+//! old spelling decides, which is the ending of a rate.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use klamm_client::unstable::offers;
 use klamm_client::{Admin, AlterConfig, ConfigChange, ConfigResource, ErrorCode, TopicPartition};
+use klamm_protocol::ApiKey;
+use klamm_protocol::extensions::old_spellings::balancer_rates;
 use klamm_protocol::messages::DescribeConfigsRequest;
 use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use tokio::time::{Instant, sleep};
@@ -16,7 +23,9 @@ use crate::Error;
 use crate::error::all;
 
 const MARK: &str = "2147483647:2147483647";
-const RATE_ENDING: u64 = 557;
+/// The names of the balancer's rates with commas between them, or [`NO_RATES`].
+const OWN_RATES: &str = "klamm.balance.replication.throttled.rates";
+const NO_RATES: &str = "none";
 const IN_FLIGHT: &str = "klamm.balance.in.flight";
 const LISTS: [&str; 2] = ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
 const RATES: [&str; 3] = [
@@ -39,17 +48,17 @@ type Lists = BTreeMap<String, [Vec<String>; 2]>;
 /// Throttles the copies of these steps. It writes only what is missing, so it may be called again and again.
 /// `node` is the node of the continuous mode.
 pub(super) async fn set(admin: &Admin, steps: &[Step], rate: u64, node: Option<i32>) -> Result<(), Error> {
-    let rate = (rate.min(1 << 60) / 1000 * 1000 + RATE_ENDING).to_string();
-    let mut changes = Changes::new();
-    for (holder, present) in rates(admin).await? {
-        let is_due = |name: &&str| present.get(*name).is_none_or(|it| is_own_rate(it) && *it != rate);
-        let mut due: Vec<_> = RATES.into_iter().filter(is_due).map(|it| change(it, Some(&rate))).collect();
-        let flag = node.filter(|_| !present.contains_key(IN_FLIGHT));
-        due.extend(flag.map(|id| change(IN_FLIGHT, Some(&format!("node {id}")))));
-        changes.push((holder, due));
-    }
+    let rate = balancer_rates::with_ending(rate).to_string();
     let wanted = entries(steps);
-    for (topic, present) in lists(admin, wanted.keys().cloned().collect()).await? {
+    let present_lists = lists(admin, wanted.keys().cloned().collect()).await?;
+    let mut changes = Changes::new();
+    for present in rates(admin).await? {
+        let mut due = present.to_set(&rate, has_mark(&present_lists));
+        let flag = node.filter(|_| !present.values.contains_key(IN_FLIGHT));
+        due.extend(flag.map(|id| change(IN_FLIGHT, Some(&format!("node {id}")))));
+        changes.push((present.holder, due));
+    }
+    for (topic, present) in present_lists {
         let mut due = Vec::new();
         for ((name, present), own) in LISTS.iter().zip(&present).zip(&wanted[&topic]) {
             let list = [parted(present).0, &[MARK.to_owned()], own].concat();
@@ -70,7 +79,7 @@ pub(super) async fn clear(admin: &Admin, steps: &[Step]) -> Result<(), Error> {
     loop {
         let present = lists(admin, wanted.keys().cloned().collect()).await?;
         let is_shown = present.iter().all(|(topic, lists)| parted(&lists[1]).1 == Some(&wanted[topic][1]));
-        let has_rates = rates(admin).await?.iter().any(|(_, rates)| !rates.is_empty());
+        let has_rates = rates(admin).await?.iter().any(|rates| !rates.values.is_empty());
         if (is_shown && has_rates) || Instant::now() >= deadline {
             return Marked(present).remove(admin).await;
         }
@@ -96,6 +105,7 @@ impl Marked {
 
     /// Removes the balancer's entries, and then its rates with the flag that says that there is work left.
     pub(super) async fn remove(self, admin: &Admin) -> Result<(), Error> {
+        let is_marked = has_mark(&self.0);
         let of_topic = |(topic, lists): (String, [Vec<String>; 2])| {
             let marked = LISTS.iter().zip(&lists).filter(|(_, list)| parted(list).1.is_some());
             let restored = marked.map(|(name, list)| {
@@ -104,16 +114,54 @@ impl Marked {
             (ConfigResource::topic(topic), restored.collect())
         };
         alter(admin, self.0.into_iter().map(of_topic).collect()).await?;
-        let of_holder = |(holder, present): (ConfigResource, BTreeMap<String, String>)| {
-            let own = present.iter().filter(|(name, value)| *name == IN_FLIGHT || is_own_rate(value));
-            (holder, own.map(|(name, _)| change(name, None)).collect())
-        };
+        let of_holder = |present: Rates| (present.holder.clone(), present.to_remove(is_marked));
         alter(admin, rates(admin).await?.into_iter().map(of_holder).collect()).await
     }
 }
 
-fn is_own_rate(text: &str) -> bool {
-    text.parse::<u64>().is_ok_and(|rate| rate % 1000 == RATE_ENDING)
+/// The rates of the cluster or of one broker.
+struct Rates {
+    holder: ConfigResource,
+    /// Those of [`RATES`], [`OWN_RATES`] and [`IN_FLIGHT`] that are set.
+    values: BTreeMap<String, String>,
+    /// Whether the cluster knows [`OWN_RATES`].
+    keeps_record: bool,
+}
+
+impl Rates {
+    /// Whether a rate is set, and by a balancer. `is_marked` says whether a topic has entries of a balancer.
+    fn is_own(&self, name: &str, is_marked: bool) -> bool {
+        // A user may replace the balancer's rate during a wave, and then it is the user's.
+        let has_ending = self.values.get(name).is_some_and(|rate| balancer_rates::has_ending(rate));
+        has_ending
+            && match self.values.get(OWN_RATES) {
+                Some(record) => record.split(',').any(|own| own == name),
+                // A balancer that keeps no record is known by its other traces.
+                None => !self.keeps_record || is_marked || self.values.contains_key(IN_FLIGHT),
+            }
+    }
+
+    /// Returns the changes that set every rate which no user has set, with their record.
+    fn to_set(&self, rate: &str, is_marked: bool) -> Vec<AlterConfig> {
+        let is_free = |name: &&str| !self.values.contains_key(*name) || self.is_own(name, is_marked);
+        let own: Vec<&str> = RATES.into_iter().filter(is_free).collect();
+        let record = if own.is_empty() { NO_RATES.to_owned() } else { own.join(",") };
+        let mut wanted: Vec<(&str, &str)> = own.iter().map(|name| (*name, rate)).collect();
+        wanted.extend(self.keeps_record.then_some((OWN_RATES, record.as_str())));
+        wanted.retain(|(name, value)| self.values.get(*name).map(String::as_str) != Some(*value));
+        wanted.into_iter().map(|(name, value)| change(name, Some(value))).collect()
+    }
+
+    /// Returns the changes that remove all that a balancer has set.
+    fn to_remove(&self, is_marked: bool) -> Vec<AlterConfig> {
+        let is_own =
+            |name: &&String| *name == IN_FLIGHT || *name == OWN_RATES || self.is_own(name, is_marked);
+        self.values.keys().filter(is_own).map(|name| change(name, None)).collect()
+    }
+}
+
+fn has_mark(lists: &Lists) -> bool {
+    lists.values().flatten().any(|list| parted(list).1.is_some())
 }
 
 /// Returns the entries of users, and the balancer's if the list has the mark.
@@ -168,7 +216,9 @@ async fn lists(admin: &Admin, topics: BTreeSet<String>) -> Result<Lists, Error> 
 
 /// Returns the resources that get the rates, with those that they have. One rate for the whole cluster can be
 /// taken off while a broker is down.
-async fn rates(admin: &Admin) -> Result<Vec<(ConfigResource, BTreeMap<String, String>)>, Error> {
+async fn rates(admin: &Admin) -> Result<Vec<Rates>, Error> {
+    // The setting came with the declared extensions.
+    let keeps_record = offers(&admin.connection(None).await?, ApiKey::DescribeNode);
     let newest = admin.describe_features().await?.supported.get("metadata.version").map(|range| range.max);
     let holders = match newest.is_some_and(|level| level >= CLUSTER_RATES_SINCE) {
         true => vec![ConfigResource::broker(None)],
@@ -179,10 +229,10 @@ async fn rates(admin: &Admin) -> Result<Vec<(ConfigResource, BTreeMap<String, St
     };
     let described = all(admin.describe_configs(&holders, false).await?, name_of)?;
     let present = |(holder, entries): (_, Vec<klamm_client::ConfigEntry>)| {
-        let own = entries
-            .into_iter()
-            .filter(|it| it.is_set() && (it.name == IN_FLIGHT || RATES.contains(&&*it.name)));
-        (holder, own.filter_map(|entry| Some((entry.name, entry.value?))).collect())
+        let is_wanted = |name: &str| name == IN_FLIGHT || name == OWN_RATES || RATES.contains(&name);
+        let set = entries.into_iter().filter(|entry| entry.is_set() && is_wanted(&entry.name));
+        let values = set.filter_map(|entry| Some((entry.name, entry.value?))).collect();
+        Rates { holder, values, keeps_record }
     };
     Ok(described.into_iter().map(present).collect())
 }
@@ -206,4 +256,56 @@ async fn alter(admin: &Admin, mut changes: Changes) -> Result<(), Error> {
 
 fn name_of(resource: &ConfigResource) -> String {
     format!("the throttle of {}", if resource.name.is_empty() { "the cluster" } else { &resource.name })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LEADER: &str = RATES[0];
+
+    fn present(values: &[(&str, &str)], keeps_record: bool) -> Rates {
+        let values = values.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
+        Rates { holder: ConfigResource::broker(None), values, keeps_record }
+    }
+
+    fn apply(rates: &mut Rates, changes: Vec<AlterConfig>) {
+        for AlterConfig { name, change } in changes {
+            match change {
+                ConfigChange::Set(value) => rates.values.insert(name, value),
+                _ => rates.values.remove(&name),
+            };
+        }
+    }
+
+    #[test]
+    fn a_users_rate_stays_whatever_it_ends_in() {
+        let before = [(LEADER, "1000557")];
+        let mut rates = present(&before, true);
+        assert!(rates.to_remove(false).is_empty());
+        for (rate, is_marked) in [("5000557", false), ("9000557", true)] {
+            let changes = rates.to_set(rate, is_marked);
+            apply(&mut rates, changes);
+            assert_eq!(RATES.map(|name| rates.values[name].as_str()), ["1000557", rate, rate]);
+            assert!(rates.to_set(rate, true).is_empty());
+        }
+        let changes = rates.to_remove(true);
+        apply(&mut rates, changes);
+        assert_eq!(rates.values, present(&before, true).values);
+    }
+
+    #[test]
+    fn a_rate_that_a_user_replaces_during_a_wave_stays() {
+        let rates = present(&[(LEADER, "42"), (OWN_RATES, LEADER)], true);
+        assert!(!rates.is_own(LEADER, true));
+    }
+
+    #[test]
+    fn rates_without_a_record_are_known_by_their_ending() {
+        let left = (LEADER, "1000557");
+        assert!(present(&[left], true).is_own(LEADER, true));
+        assert!(present(&[left, (IN_FLIGHT, "node 1")], true).is_own(LEADER, false));
+        assert!(present(&[left], false).is_own(LEADER, false));
+        assert_eq!(present(&[], false).to_set("1557", false).len(), RATES.len());
+    }
 }

@@ -7,10 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::{StreamExt, stream};
+use klamm_client::unstable::{FetchFrom, fetch_one};
 use klamm_client::{Admin, IsolationLevel, OffsetSpec, Topic, TopicPartition};
 use klamm_protocol::ErrorCode;
-use klamm_protocol::messages::FetchRequest;
-use klamm_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use klamm_records::{AnyBatch, DecompressLimits, any_batches};
 
 use super::Position;
@@ -71,37 +70,20 @@ async fn age_ms(
         if offset >= end {
             return Some(0);
         }
-        let response = connection.call(&request(topic, partition.partition, offset)).await.ok()?;
-        let data = response.responses.first()?.partitions.first()?;
-        if data.error_code == ErrorCode::OFFSET_OUT_OF_RANGE {
+        let from = FetchFrom { name: partition, topic_id: topic.id, leader_epoch: -1, offset };
+        let fetched = fetch_one(&connection, from, FETCH_BYTES, FETCH_WAIT_MS).await.ok()?;
+        if matches!(fetched, Err(ErrorCode::OFFSET_OUT_OF_RANGE)) {
             let (spec, isolation) = (OffsetSpec::Earliest, IsolationLevel::ReadUncommitted);
             let starts =
                 offsets::look_up(admin, std::slice::from_ref(partition), spec, isolation).await.ok()?;
             offset = *starts.get(partition)?;
             continue;
         }
-        data.error_code.check().ok()?;
-        if let Some(timestamp) = first_timestamp(data.records.as_ref()?.as_bytes()?, &mut offset) {
+        if let Some(timestamp) = first_timestamp(&fetched.ok()?.bytes, &mut offset) {
             return (timestamp >= 0).then(|| now_ms.saturating_sub(timestamp).max(0));
         }
     }
     None
-}
-
-fn request(topic: &Topic, partition: i32, fetch_offset: i64) -> FetchRequest<'static> {
-    let partition =
-        FetchPartition { partition, fetch_offset, partition_max_bytes: FETCH_BYTES, ..Default::default() };
-    FetchRequest {
-        max_wait_ms: FETCH_WAIT_MS,
-        min_bytes: 1,
-        max_bytes: FETCH_BYTES,
-        topics: vec![FetchTopic {
-            topic: topic.name.to_string().into(),
-            topic_id: topic.id,
-            partitions: vec![partition],
-        }],
-        ..FetchRequest::default()
-    }
 }
 
 /// Returns the timestamp of the first record from `offset` on. Without one, `offset` moves behind the batches.

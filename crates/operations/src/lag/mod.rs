@@ -9,26 +9,9 @@ use klamm_client::{Admin, GroupDescription, OffsetSpec, TopicPartition};
 
 pub use self::age::with_times;
 pub use self::groups::GroupLag;
+pub use crate::offsets::Progress;
 use crate::offsets::{self, GroupOffsets, Offsets};
 use crate::{Error, Operation};
-
-/// How far a group of any kind is with a partition.
-#[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
-pub struct Progress {
-    /// The committed offset; for a share group the first record that is not finished.
-    pub offset: Option<i64>,
-    /// Share groups finish records out of order, so only the broker knows their lag.
-    pub(crate) share_lag: Option<i64>,
-}
-
-impl Progress {
-    /// Returns the lag behind a partition's end offset. It is never negative, though the end may be older
-    /// than the commit.
-    pub fn lag(&self, end: Option<i64>) -> Option<i64> {
-        self.share_lag.or_else(|| Some(end?.saturating_sub(self.offset?).max(0)))
-    }
-}
 
 /// Where a group is in a partition.
 #[derive(Clone, Debug)]

@@ -2,6 +2,7 @@
 //! anything else.
 
 use klamm_client::AclOperation;
+use klamm_serdes::Guid;
 use md5::{Digest, Md5};
 use serde_json::{Value, json};
 
@@ -9,7 +10,6 @@ use super::call::{Call, member};
 use super::delete::{check_unreferenced, erase};
 use super::error::{Refusal, Result};
 use super::read::without;
-use crate::schema::Guid;
 use crate::store::LATEST;
 use crate::store::record::{Record, joined};
 

@@ -1,13 +1,13 @@
 //! A routed request: its parameters, query and body, read as Confluent's registry reads them.
 
 use axum::http::StatusCode;
+use klamm_formats::footprint::check_json;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
 use super::error::{Refusal, Result};
 use super::routes::Path;
 use super::{Registry, Request, Rights, media};
-use crate::footprint::check_json;
 use crate::limits::PARSED_BYTES_MAX;
 use crate::store::subject::{self, GLOBAL};
 use crate::store::{LATEST, Store};

@@ -2,18 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use klamm_serdes::Schema;
+use klamm_serdes::unstable::{CompatibilityCheck as Check, OTHER_TYPE};
 use serde_json::{Value, json};
 
 use super::call::Call;
 use super::error::{INVALID_SCHEMA, Refusal, Result};
 use super::submitted::{Canonical, schema_in};
-use crate::formats::{Check, OTHER_TYPE};
 use crate::limits::QUOTED_CHARS_MAX;
-use crate::schema::Schema;
 use crate::store::{LATEST, Version};
-
-pub(crate) const LEVELS: [&str; 7] =
-    ["NONE", "BACKWARD", "FORWARD", "FULL", "BACKWARD_TRANSITIVE", "FORWARD_TRANSITIVE", "FULL_TRANSITIVE"];
 
 pub(super) fn test(call: &Call<'_>) -> Result<Value> {
     let (subject, names_version) = (call.subject(), call.path.parameters.len() > 1);

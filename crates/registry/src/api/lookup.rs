@@ -1,5 +1,6 @@
 //! Finds the version of a subject that has a given schema, or given metadata.
 
+use klamm_serdes::Schema;
 use serde_json::Value;
 
 use super::call::Call;
@@ -7,7 +8,6 @@ use super::error::{Refusal, Result};
 use super::read::without;
 use super::register::VERSION_PROPERTY;
 use super::submitted::{Canonical, schema_in};
-use crate::schema::Schema;
 use crate::store::{LATEST, Version};
 
 pub(super) fn by_schema(call: &Call<'_>) -> Result<Value> {

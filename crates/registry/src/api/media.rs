@@ -1,6 +1,7 @@
 //! The media types of requests and responses.
 
-pub(crate) const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
+pub(crate) use klamm_serdes::unstable::MEDIA_TYPE;
+
 /// The preferred one first.
 const SERVED: [&str; 3] = [MEDIA_TYPE, "application/vnd.schemaregistry+json", "application/json"];
 

@@ -21,7 +21,6 @@ mod tags;
 
 use serde_json::json;
 
-pub(crate) use self::compatibility::LEVELS;
 pub(crate) use self::error::Refusal;
 pub(crate) use self::media::MEDIA_TYPE;
 pub(crate) use self::rights::Rights;

@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use klamm_serdes::Guid;
 use serde_json::{Value, json};
 
 use super::call::{Call, integer};
 use super::error::{Refusal, Result};
 use super::submitted::invalid;
 use super::tags;
-use crate::schema::Guid;
 use crate::store::record::{Setting, joined};
 use crate::store::subject::{self, DEFAULT_CONTEXT, context, has_prefix};
 use crate::store::{Index, Version};

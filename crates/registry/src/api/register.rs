@@ -2,6 +2,7 @@
 //! check.
 
 use klamm_client::AclOperation;
+use klamm_serdes::{Metadata, Schema};
 use serde_json::Value;
 
 use super::call::{Call, check_name, member};
@@ -9,7 +10,6 @@ use super::error::{Refusal, Result};
 use super::read::without;
 use super::submitted::{Canonical, schema_in};
 use super::tags;
-use crate::schema::{Metadata, Schema};
 use crate::store::record::Record;
 use crate::store::subject::{context, scope};
 use crate::store::{LATEST, Version};

@@ -2,12 +2,12 @@
 //! context, the defaults.
 
 use klamm_client::AclOperation;
+use klamm_serdes::Metadata;
 use serde_json::{Value, json};
 
 use super::call::{Call, check_name, member};
-use super::compatibility::LEVELS;
 use super::error::{Refusal, Result};
-use crate::schema::Metadata;
+use crate::config::LEVELS;
 use crate::store::Index;
 use crate::store::record::{Record, Setting, picked};
 use crate::store::subject::{self, GLOBAL};

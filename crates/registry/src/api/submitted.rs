@@ -3,14 +3,14 @@
 
 use std::collections::HashSet;
 
+use klamm_serdes::unstable::{Import, Parsed};
+use klamm_serdes::{Reference, Schema, SchemaType};
 use serde_json::Value;
 
 use super::Rights;
 use super::call::{Call, member};
 use super::error::{Refusal, Result};
-use crate::formats::{Import, Parsed};
 use crate::limits::{IMPORTS_MAX, NESTING_MAX};
-use crate::schema::{Reference, Schema, SchemaType};
 use crate::store::{Store, Version, subject};
 
 /// A schema in the form in which it is kept.

@@ -2,14 +2,14 @@
 
 use std::collections::HashSet;
 
+use klamm_serdes::Schema;
+use klamm_serdes::unstable::Parsed;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::call::{Call, check_name, member};
 use super::error::{Refusal, Result};
 use super::register::Registration;
-use crate::formats::Parsed;
-use crate::schema::Schema;
 use crate::store::record::Record;
 use crate::store::{LATEST, Version};
 

@@ -20,6 +20,7 @@ use std::sync::{Arc, Weak};
 use klamm_client::{AdminConfig, AdminError, ClassicMember};
 use klamm_net::SettingError;
 use klamm_net::tls::TlsConnector;
+use klamm_serdes::unstable::{LocalAnswer, LocalRequest};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
@@ -31,9 +32,9 @@ use self::login::Login;
 use self::node::Node;
 use self::socket::Socket;
 use self::topic::Topic;
-use crate::api::Refusal;
+use crate::api::{MEDIA_TYPE, Refusal};
 use crate::config::AUTHORIZATION;
-use crate::{Client, Config, Response};
+use crate::{Client, Config, Request, Response};
 
 /// A running registry node. Dropping it ends it without leaving the group, as a crash would.
 pub struct Server {
@@ -67,7 +68,7 @@ pub enum ServerError {
         /// The problem, and its remedy.
         problem: String,
     },
-    /// The HTTP client for forwarding cannot be made.
+    /// The HTTP client for forwarding cannot be made. It no longer occurs.
     #[error("the schema registry cannot make an HTTP client: {0}")]
     Http(#[from] reqwest::Error),
     /// One of the node's tasks has ended.
@@ -81,7 +82,7 @@ impl Server {
         let login = Login::load(&config.login)?;
         let callers = config.checks_rights.then(|| callers(&config)).transpose()?;
         let sockets = Socket::bind_all(&config).await?;
-        let forwarding = forwarding_client(&config)?;
+        let forwarding_tls = forwarding_tls(&config)?;
         let mut tasks = JoinSet::new();
         let topic = Topic::open(&config, &mut tasks).await?;
         tokio::select! {
@@ -89,7 +90,7 @@ impl Server {
             error = first_error(&mut tasks) => return Err(error),
             caught_up = topic.catch_up() => caught_up?,
         }
-        let node = Arc::new(Node::new(topic, forwarding)?);
+        let node = Arc::new(Node::new(topic, forwarding_tls.as_ref()));
         let advertised = sockets.iter().find(|socket| socket.scheme == config.inter_instance_scheme);
         let election = Election {
             member: ClassicMember::new(
@@ -117,12 +118,15 @@ impl Server {
     #[doc(hidden)]
     pub fn local_client(&self) -> Result<Client, crate::Error> {
         let node = self.node.clone();
-        Client::local(Arc::new(move |request| {
+        Client::local(Arc::new(move |LocalRequest { method, target, body }| {
+            let request =
+                Request { method, target, content_type: Some(MEDIA_TYPE.to_owned()), accept: None, body };
             let node = node.upgrade().ok_or_else(|| Refusal::new(503, "The registry has stopped"));
             Box::pin(async move {
                 let answer =
                     async { node?.answer(&Arc::new(request), &Access::Unchecked, false, None).await };
-                answer.await.map_or_else(Response::from, |(response, _)| response)
+                let response = answer.await.map_or_else(Response::from, |(response, _)| response);
+                LocalAnswer { status: response.status, body: response.body }
             })
         }))
     }
@@ -164,11 +168,9 @@ fn callers(config: &Config) -> Result<Callers<Remembered>, ServerError> {
     Ok(Callers::new(client, &config.name_claim, "registry").map_err(needs)?)
 }
 
-fn forwarding_client(config: &Config) -> Result<reqwest::ClientBuilder, SettingError> {
-    if config.listeners.iter().all(|(scheme, _)| *scheme == "http") {
-        return Ok(klamm_http::client_builder());
-    }
-    Ok(klamm_http::client_builder_with(&TlsConnector::new(&config.tls)?))
+fn forwarding_tls(config: &Config) -> Result<Option<TlsConnector>, SettingError> {
+    let has_https = config.listeners.iter().any(|(scheme, _)| *scheme == "https");
+    has_https.then(|| TlsConnector::new(&config.tls)).transpose()
 }
 
 async fn first_error(tasks: &mut JoinSet<ServerError>) -> ServerError {

@@ -6,7 +6,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use reqwest::header::{AUTHORIZATION, HeaderValue};
+use klamm_http::requester::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
+use klamm_http::requester::{self, Options, Requester};
+use klamm_net::tls::TlsConnector;
 use serde_json::Value;
 use tokio::sync::{Mutex, Semaphore, watch};
 use tokio::time::{Instant, timeout};
@@ -14,8 +16,7 @@ use tokio::time::{Instant, timeout};
 use super::access::Access;
 use super::topic::Topic;
 use crate::api::{MEDIA_TYPE, Refusal};
-use crate::client::{causes, read_body};
-use crate::limits::{EVALUATIONS_MAX, RIGHTS_ROUNDS_MAX};
+use crate::limits::{ANSWER_BYTES_MAX, EVALUATIONS_MAX, RIGHTS_ROUNDS_MAX};
 use crate::{Record, Registry, Request, Response};
 
 /// Longer than the default session, so that a change outlasts the crash of a leader.
@@ -43,19 +44,26 @@ pub(super) struct Node {
     /// that did not finish.
     is_settled: Mutex<bool>,
     evaluations: Arc<Semaphore>,
-    http: reqwest::Client,
+    forwarding: Requester,
 }
 
 impl Node {
-    pub(super) fn new(topic: Topic, http: reqwest::ClientBuilder) -> reqwest::Result<Self> {
-        let http = http.no_proxy().redirect(reqwest::redirect::Policy::none());
-        Ok(Self {
+    pub(super) fn new(topic: Topic, forwarding_tls: Option<&TlsConnector>) -> Self {
+        let forwarding = Requester::new(&Options {
+            tls: forwarding_tls,
+            connect_timeout: ELECTION_TIMEOUT + WRITE_TIMEOUT,
+            timeout: ELECTION_TIMEOUT + WRITE_TIMEOUT,
+            answer_bytes_max: ANSWER_BYTES_MAX,
+            obeys_proxies: false,
+            keeps_connections: true,
+        });
+        Self {
             topic,
             leader: watch::Sender::new(Leader::Unknown("the first election has not ended".to_owned())),
             is_settled: Mutex::new(false),
             evaluations: Arc::new(Semaphore::new(EVALUATIONS_MAX)),
-            http: http.timeout(ELECTION_TIMEOUT + WRITE_TIMEOUT).build()?,
-        })
+            forwarding,
+        }
     }
 
     pub(super) fn follow(&self, leader: Leader) {
@@ -210,13 +218,15 @@ impl Node {
         if steps(url.path()) != steps(&target) {
             return Err("the path has a part that a URL cannot carry; send it to the leader".to_owned());
         }
-        let forwarded = self.http.request(method, url).header("X-Forward", "true").body(request.body.clone());
-        let forwarded =
-            forwarded.header("Content-Type", request.content_type.as_deref().unwrap_or(MEDIA_TYPE));
-        let login = authorization.map(|value| (AUTHORIZATION, value.clone()));
-        let answer =
-            forwarded.headers(login.into_iter().collect()).send().await.map_err(|error| causes(&error))?;
-        let (status, body) = (answer.status().as_u16(), read_body(answer).await?);
+        let content_type = HeaderValue::try_from(request.content_type.as_deref().unwrap_or(MEDIA_TYPE));
+        let mut forwarded = requester::Request::new(method, url);
+        forwarded.body = request.body.clone();
+        forwarded.headers.insert("x-forward", HeaderValue::from_static("true"));
+        forwarded.headers.insert(CONTENT_TYPE, content_type.map_err(|error| error.to_string())?);
+        forwarded.headers.extend(authorization.map(|value| (AUTHORIZATION, value.clone())));
+        let answer = self.forwarding.send(forwarded).await.map_err(|error| format!("{leader}: {error}"))?;
+        let status = answer.status.as_u16();
+        let body = String::from_utf8(answer.body).map_err(|_| "the answer is not UTF-8")?;
         let json: Value = serde_json::from_str(&body).unwrap_or_default();
         if let (Some(code), Some(message)) = (json["error_code"].as_u64(), json["message"].as_str()) {
             return Ok(Response {

@@ -14,8 +14,8 @@ use serde_json::Value;
 use self::record::Setting;
 pub use self::replay::UnknownRecord;
 use self::subject::{DEFAULT_CONTEXT, context};
-use crate::java::hash_order;
-use crate::schema::{Guid, Schema};
+use klamm_serdes::unstable::hash_order;
+use klamm_serdes::{Guid, Schema};
 
 /// The version number that stands for the latest.
 pub(crate) const LATEST: i32 = -1;

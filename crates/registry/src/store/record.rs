@@ -1,10 +1,9 @@
 //! The records of `_schemas`, byte for byte as Confluent's registry writes them, since compaction compares
 //! keys as bytes.
 
+use klamm_formats::json::java;
+use klamm_serdes::Schema;
 use serde_json::{Map, Value, json};
-
-use crate::java;
-use crate::schema::Schema;
 
 /// The fields of an association that make its key, in their order.
 const ASSOCIATION_KEY: [&str; 6] =

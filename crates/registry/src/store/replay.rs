@@ -3,12 +3,12 @@
 
 use std::sync::Arc;
 
+use klamm_serdes::Schema;
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::record::{Record, Setting};
 use super::{Context, Index, Store, Version, subject};
-use crate::schema::Schema;
 
 /// A record of a kind that this version does not know. Going on without it could give wrong answers.
 #[derive(Debug, thiserror::Error)]

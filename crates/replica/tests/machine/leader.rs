@@ -48,6 +48,17 @@ fn records_are_committed_when_all_in_sync_replicas_fetched_beyond_them() {
 }
 
 #[test]
+fn records_are_replicated_as_far_as_the_last_replica_is_known_to_have_them() {
+    assert_eq!(leader(&[1, 2, 3]).replicated_offset(10), 10);
+    let mut leader = leader(&[1, 2]);
+    assert_eq!(leader.replicated_offset(10), 0, "replica 3 has not fetched");
+    assert_eq!(leader.fetched(fetch(3, 7), moment(1, 10, 10)), Ok(LeaderStep::default()));
+    assert_eq!((leader.replicated_offset(10), Vec::from_iter(leader.held_below(10))), (7, vec![(3, 7)]));
+    let _ = leader.brokers_changed(|id| all_live(id).filter(|_| id != 3), moment(2, 10, 10));
+    assert_eq!(leader.replicated_offset(10), 0, "it may come back with less");
+}
+
+#[test]
 fn the_leaders_own_copy_counts_once_it_is_written() {
     let mut leader = leader(&[1, 2]);
     let unflushed = LogPosition { own_offset: 12, ..moment(0, 10, 14) };

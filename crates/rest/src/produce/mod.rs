@@ -9,7 +9,6 @@ use std::sync::Arc;
 
 use klamm_client::{Delivered, Delivery, DeliveryError, Producer};
 
-pub(crate) use self::schemas::Serializers;
 use crate::call::{Call, no_partition};
 use crate::problem::Result;
 use crate::users::User;

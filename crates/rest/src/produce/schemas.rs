@@ -1,51 +1,18 @@
 //! Finds the schema that a request names, with the caller's rights in the registry.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use klamm_client::AclOperation;
 use klamm_config::SubjectStrategy;
 use klamm_registry::unstable::subject_by;
 use klamm_registry::{Client, Error, Registered, Schema, SchemaId, Serializer};
-use parking_lot::Mutex;
-use serde_json::value::RawValue;
 use tokio::time::Instant;
 
 use crate::call::Call;
 use crate::format::Format;
 use crate::limits::{SERIALIZER_AGE_MAX, SERIALIZERS_MAX};
-use crate::problem::{FORBIDDEN, INVALID_SCHEMA, Problem, Result, UNFIT_VALUE};
-
-/// The serializers that one caller has used lately.
-#[derive(Default)]
-pub(crate) struct Serializers(Mutex<HashMap<Wanted, (Arc<Found>, Instant)>>);
-
-#[derive(Clone, PartialEq, Eq, Hash)]
-pub(super) struct Wanted {
-    pub(super) topic: String,
-    pub(super) is_key: bool,
-    /// Counts over the strategy.
-    pub(super) subject: Option<String>,
-    pub(super) strategy: SubjectStrategy,
-    pub(super) schema: Named,
-}
-
-#[derive(Clone, PartialEq, Eq, Hash)]
-pub(super) enum Named {
-    Id(i32),
-    Version(i32),
-    /// It is registered if need be.
-    Text(Format, String),
-    Latest,
-}
-
-pub(super) struct Found {
-    pub(super) format: Format,
-    pub(super) subject: String,
-    pub(super) id: i32,
-    pub(super) version: i32,
-    serializer: Serializer,
-}
+use crate::problem::{FORBIDDEN, INVALID_SCHEMA, Problem, Result};
+use crate::serializers::{Found, Named, Wanted};
 
 impl Wanted {
     pub(super) async fn find(self, call: &Call) -> Result<Arc<Found>> {
@@ -121,14 +88,6 @@ impl Wanted {
         let subject = subject_by(self.strategy, &self.topic, self.is_key, record.as_deref());
         subject
             .ok_or_else(|| Problem::new(400, "The subject name strategy needs a schema with a record's name"))
-    }
-}
-
-impl Found {
-    pub(super) fn encode(&self, data: &RawValue) -> Result<Vec<u8>> {
-        let unfit =
-            |error| Problem::new(UNFIT_VALUE, format!("Conversion of JSON to Object failed: {error}"));
-        self.serializer.serialize_json(data.get()).map_err(unfit)
     }
 }
 

@@ -13,12 +13,13 @@ use serde::Deserialize;
 use serde_json::json;
 use serde_json::value::RawValue;
 
-use super::schemas::{Found, Named, Wanted, invalid};
+use super::schemas::invalid;
 use super::{delivered, reach};
 use crate::call::{Call, V2, no_partition, reply};
 use crate::format::Format;
 use crate::limits::RECORDS_MAX;
 use crate::problem::{FORBIDDEN, KAFKA_ERROR, Problem, RETRIABLE, Result, UNAUTHENTICATED};
+use crate::serializers::{Found, Named, Wanted};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]

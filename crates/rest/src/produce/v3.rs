@@ -21,12 +21,12 @@ use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
 use super::objects::Objects;
-use super::schemas::{Named, Wanted};
 use super::{delivered, reach};
 use crate::call::{Call, V3, reply};
 use crate::format::{Format, from_base64};
 use crate::limits::{STREAMED_RECORD_BYTES_MAX, STREAMED_RECORDS_MAX};
 use crate::problem::{Problem, Result};
+use crate::serializers::{Named, Wanted};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]

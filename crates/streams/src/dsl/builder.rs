@@ -24,6 +24,9 @@ use crate::topology::{Topics, Topology};
 
 /// Builds a topology of streams and tables.
 ///
+/// A builder and its streams are not `Send`, but the [`Topology`] is. Build it in a function of its own, so that
+/// a future that awaits `Streams::start` can be spawned.
+///
 /// ```
 /// use klamm_streams::StreamsBuilder;
 ///

@@ -9,8 +9,8 @@ use super::settings::{Materialized, unnamed};
 use super::table::{KTable, table_store};
 use crate::error::ProcessResult;
 use crate::operators::{
-    Announce, Answer, ForeignKeyFn, Receive, Respond, Response, ResponseSerde, SourceView, Subscribe,
-    Subscription, SubscriptionSerde, TableJoinFn, TableView,
+    Announce, Answer, Receive, Respond, Response, ResponseSerde, SourceView, Subscribe, Subscription,
+    SubscriptionSerde, TableJoinFn, TableView,
 };
 use crate::serde::{HasSerde, SharedSerde};
 use crate::task::state::{StoreBuilder, StoreKind, ValueFormat};
@@ -148,7 +148,14 @@ impl<K: HasSerde + Clone, V: HasSerde> KTable<K, V> {
         let value = self.value.clone().unwrap_or_else(V::serde);
         let foreign_serde = other.key.clone().unwrap_or_else(F::serde);
         let subscriptions: SharedSerde<Subscription<K>> = Arc::new(SubscriptionSerde(key.clone()));
-        let subscribed = self.subscribe(&names, Arc::new(foreign_key), (&foreign_serde, &value), is_left);
+        let subscribe = Subscribe {
+            extract: Arc::new(foreign_key),
+            foreign_key: foreign_serde.clone(),
+            value,
+            is_left,
+            versioned_semantics: Switch::default(),
+        };
+        let subscribed = self.subscribe(&names, subscribe.clone());
         let registration =
             (&*names.registration_topic, &*names.registration_sink, &*names.registration_source);
         let serdes = (foreign_serde.clone(), subscriptions.clone());
@@ -159,7 +166,7 @@ impl<K: HasSerde + Clone, V: HasSerde> KTable<K, V> {
         registered.copartition(&[&other.place.sources]);
         let store = subscription_store(&names.store, subscriptions);
         let received = receive(&registered, &names, &store, (&key, &foreign_serde));
-        let answered = answer::<K, F, V2>(&received, &names, other);
+        let answered = answer::<K, F, V2>(&received, &names, other, &foreign_serde);
         let announced = announce::<K, F, V2>(other, &names, &store, &foreign_serde);
         let responses = Arc::new(ResponseSerde(other.value.clone().unwrap_or_else(V2::serde)));
         let response = (&*names.response_topic, &*names.response_sink, &*names.response_source);
@@ -168,45 +175,33 @@ impl<K: HasSerde + Clone, V: HasSerde> KTable<K, V> {
         let parents = [answered.id, announced.id];
         let responded = add_topic(&answered, &parents, response, (key.clone(), responses), Some(to_asker));
         let sources = responded.copartition(&[&self.place.sources]);
-        let joined = self.respond(&responded, &names, Arc::new(join), value, is_left);
+        let joined = self.respond(&responded, &names, Arc::new(join), subscribe);
         self.result(&joined.with_sources(sources), names.result, key, stored)
     }
 
-    fn subscribe<F: 'static>(
-        &self,
-        names: &Names,
-        extract: ForeignKeyFn<K, V, F>,
-        (foreign_key, value): (&SharedSerde<F>, &SharedSerde<V>),
-        is_left: bool,
-    ) -> Place {
-        let (foreign_key, value, versioned_semantics) =
-            (foreign_key.clone(), value.clone(), Switch::default());
-        let traits =
-            Traits { versioned_semantics: vec![(None, versioned_semantics.clone())], ..Traits::default() };
-        let supplier: Supplier = Arc::new(move || {
-            Box::new(Subscribe {
-                extract: extract.clone(),
-                foreign_key: foreign_key.clone(),
-                value: value.clone(),
-                is_left,
-                versioned_semantics: versioned_semantics.clone(),
-            })
-        });
+    fn subscribe<F: 'static>(&self, names: &Names, subscribe: Subscribe<K, V, F>) -> Place {
+        let versioned_semantics = vec![(None, subscribe.versioned_semantics.clone())];
+        let traits = Traits { versioned_semantics, ..Traits::default() };
+        let supplier: Supplier = Arc::new(move || Box::new(subscribe.clone()));
         self.place.process(names.registration.clone(), supplier, traits)
     }
 
-    fn respond<U: 'static, R: 'static>(
+    fn respond<F: 'static, U: 'static, R: 'static>(
         &self,
         place: &Place,
         names: &Names,
         join: TableJoinFn<V, U, R>,
-        value: SharedSerde<V>,
-        is_left: bool,
+        subscribe: Subscribe<K, V, F>,
     ) -> Place {
-        let view = self.view.clone();
+        let (view, subscribe_name) = (self.view.clone(), names.registration.clone());
         let uses = view.store_names();
         let supplier: Supplier = Arc::new(move || {
-            Box::new(Respond::<K, V, U, R>::new(&*view, value.clone(), join.clone(), is_left))
+            Box::new(Respond {
+                table: view.getter(),
+                join: join.clone(),
+                subscribe: subscribe.clone(),
+                subscribe_name: subscribe_name.clone(),
+            })
         });
         let spec = ProcessorSpec::new(&names.respond, supplier).using(uses);
         place.add(names.respond.clone(), Kind::Processor(spec), Traits::default())
@@ -260,11 +255,21 @@ fn receive<K: 'static, F: 'static>(
     place.add(names.receive.clone(), Kind::Processor(spec), Traits::default())
 }
 
-fn answer<K: 'static, F: 'static, U: 'static>(place: &Place, names: &Names, other: &KTable<F, U>) -> Place {
-    let view = other.view.clone();
+fn answer<K: 'static, F: 'static, U: 'static>(
+    place: &Place,
+    names: &Names,
+    other: &KTable<F, U>,
+    foreign_key: &SharedSerde<F>,
+) -> Place {
+    let (view, foreign_key) = (other.view.clone(), foreign_key.clone());
     let uses = view.store_names();
-    let supplier: Supplier =
-        Arc::new(move || Box::new(Answer::<K, F, U> { table: view.getter(), takes: PhantomData }));
+    let supplier: Supplier = Arc::new(move || {
+        Box::new(Answer::<K, F, U> {
+            table: view.getter(),
+            foreign_key: foreign_key.clone(),
+            takes: PhantomData,
+        })
+    });
     let spec = ProcessorSpec::new(&names.answer, supplier).using(uses);
     place.add(names.answer.clone(), Kind::Processor(spec), Traits::default())
 }

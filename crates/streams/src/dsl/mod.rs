@@ -18,6 +18,7 @@ mod place;
 mod repartition;
 mod settings;
 mod stream;
+mod stream_async;
 mod stream_joins;
 mod stream_try;
 mod suppressed;

@@ -220,6 +220,11 @@ impl<K: 'static, V: 'static> KStream<K, V> {
         V: HasSerde,
     {
         let (key, value) = self.serdes();
+        self.group_by_key_with(key, value)
+    }
+
+    /// Groups the records by their keys, with these serdes. The types need no [`HasSerde`].
+    pub fn group_by_key_with(&self, key: SharedSerde<K>, value: SharedSerde<V>) -> KGroupedStream<K, V> {
         KGroupedStream::new(
             self.place.clone(),
             self.place.next_name.clone(),

@@ -52,7 +52,7 @@ impl<K: 'static, V: 'static> KStream<K, V> {
     }
 
     /// Adds a stateless operator that makes new values.
-    fn revalue<V2: 'static>(&self, prefix: &str, supplier: Supplier) -> KStream<K, V2> {
+    pub(super) fn revalue<V2: 'static>(&self, prefix: &str, supplier: Supplier) -> KStream<K, V2> {
         let place = self.place.process(self.place.next(prefix), supplier, CHANGES_VALUE());
         KStream::new(place, self.key.clone(), None, self.needs_repartition)
     }

@@ -1,6 +1,7 @@
 //! The operators as they run: one family a file.
 
 mod aggregate;
+mod async_calls;
 mod closing;
 mod foreign_key;
 mod regroup;
@@ -19,10 +20,11 @@ mod window_output;
 mod windows;
 
 pub(crate) use self::aggregate::{Aggregate, Fold, StreamFold, StreamReduce};
+pub use self::async_calls::AsyncCalls;
+pub(crate) use self::async_calls::{AsyncMap, CallFn};
 pub(crate) use self::closing::Closing;
 pub(crate) use self::foreign_key::{
-    Announce, Answer, ForeignKeyFn, Receive, Respond, Response, ResponseSerde, Subscribe, Subscription,
-    SubscriptionSerde,
+    Announce, Answer, Receive, Respond, Response, ResponseSerde, Subscribe, Subscription, SubscriptionSerde,
 };
 pub(crate) use self::regroup::{ChangeReader, ChangeWriter, Regroup, TableAggregate, change_flow, regroup};
 pub(crate) use self::self_join::SelfJoin;
@@ -45,5 +47,10 @@ use crate::task::{Context, Flow};
 
 /// What stands before a repartition topic: a record without a key has no partition.
 pub(crate) fn drop_null_keys(context: &Context<'_>, flow: Flow<'_>) -> ProcessResult {
-    if flow.key.is_some() { context.forward(flow) } else { Ok(()) }
+    if flow.key.is_some() {
+        return context.forward(flow);
+    }
+    // Kafka leaves these out of its metric of dropped records.
+    context.warn_of_drop("a repartition topic needs a key");
+    Ok(())
 }

@@ -3,7 +3,7 @@
 use std::marker::PhantomData;
 use std::sync::Arc;
 
-use super::view::{Getter, StoreGetter, TableOutput, TableView, Value};
+use super::view::{Forwarded, Getter, StoreGetter, TableOutput, TableView, Value};
 use crate::error::ProcessResult;
 use crate::operators::Switch;
 use crate::task::{Context, Flow, Node};
@@ -114,6 +114,17 @@ impl<K, T, U, R> TableJoiner<K, T, U, R> {
         Self { view, other }
     }
 
+    /// Returns the row of the other side to join with.
+    fn other_row(&self, context: &Context<'_>, key: &K) -> ProcessResult<Value<U>> {
+        let Forwarded { value, is_behind } = self.other.get_forwarded(context, key)?;
+        // An update that is held back will be forwarded in any case. Using it now spares a result of a new and an
+        // old row, unless an aggregate below needs each result's true predecessor.
+        if is_behind && value.is_some() && !self.view.sends_old.is_on() {
+            return Ok(self.other.get(context, key)?.or(value));
+        }
+        Ok(value)
+    }
+
     /// Joins a value of this side, or nothing, where the kind of join gives a result for it.
     fn join(&self, this: Option<&T>, other: Option<&U>) -> ProcessResult<Option<R>> {
         let joins = match self.view.kind {
@@ -140,7 +151,7 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> Node for TableJoiner<K, T, 
             return Ok(());
         }
         let (new, old) = (flow.value::<T>(), flow.old::<T>());
-        let other = self.other.get(context, key)?;
+        let other = self.other_row(context, key)?;
         let needs_other = matches!(self.view.kind, JoinKind::Inner | JoinKind::Right);
         if other.is_none() && (needs_other || (new.is_none() && old.is_none())) {
             return Ok(());

@@ -10,11 +10,31 @@ use crate::task::{Context, Flow};
 /// A value and its timestamp.
 pub(crate) type Value<V> = Option<(V, i64)>;
 
+/// A row as it was last forwarded.
+pub(crate) struct Forwarded<V> {
+    pub value: Value<V>,
+    /// Whether a cache holds a change of it back.
+    pub is_behind: bool,
+}
+
 /// Reads a table by key, from its store or through the operators above it.
 pub(crate) trait Getter<K, V> {
     fn open(&mut self, context: &Context<'_>) -> ProcessResult;
 
     fn get(&self, context: &Context<'_>, key: &K) -> ProcessResult<Value<V>>;
+
+    /// Reads the row as the operators below the table know it, without changes that a cache holds back.
+    ///
+    /// A join of tables must read this way. A newer row may vanish before it is forwarded, and nothing would take
+    /// its result back. Two sides that have both changed would each skip the deletion, or each add the result.
+    fn get_forwarded(&self, context: &Context<'_>, key: &K) -> ProcessResult<Forwarded<V>> {
+        let stores = &context.graph.stores;
+        stores.iter().for_each(|store| store.read_forwarded());
+        let value = self.get(context, key);
+        let mut is_behind = false;
+        stores.iter().for_each(|store| is_behind |= store.read_newest());
+        Ok(Forwarded { value: value?, is_behind })
+    }
 
     /// The value that was valid at a time; without versions, the newest.
     fn get_as_of(&self, context: &Context<'_>, key: &K, _time: i64) -> ProcessResult<Value<V>> {

@@ -127,6 +127,13 @@ impl Application {
         format!("{}-StreamThread-{number}", self.client_id())
     }
 
+    /// Calls processors, serdes or other code of the application. The stream thread's own runtime stands still
+    /// while that code blocks, so `Handle::current` and `tokio::spawn` give it the background runtime.
+    pub(super) fn call_out<T>(&self, call: impl FnOnce() -> T) -> T {
+        let _current = self.background.get().map(Handle::enter);
+        call()
+    }
+
     /// Returns one thread's part of a budget of the instance.
     pub(super) fn share(&self, bytes: usize) -> usize {
         bytes / self.thread_count.load(Ordering::Relaxed).max(1)

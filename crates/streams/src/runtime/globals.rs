@@ -46,7 +46,7 @@ impl Globals {
         }
         consumer.assign(loading.iter().map(|partition| (partition.clone(), StartAt::Earliest)))?;
         let graph = TaskGraph::new(TaskId::GLOBAL, config, &stores, &stores, environment.now_ms());
-        let task = topology.make_task(&topology.global_members(), graph)?;
+        let task = application.call_out(|| topology.make_task(&topology.global_members(), graph))?;
         Ok(Self { stores, reading: Some((consumer, task)), loading })
     }
 

@@ -8,6 +8,7 @@ mod application;
 mod background;
 mod clients;
 mod environment;
+mod executor;
 mod globals;
 mod lookup;
 mod metrics;
@@ -112,7 +113,7 @@ impl Streams {
             application.change(|board| board.dismiss(number, Err(StreamsError::Thread(error))));
         };
         let work = move || match tokio::runtime::Builder::new_current_thread().enable_all().build() {
-            Ok(runtime) => runtime.block_on(thread::run(application, orders)),
+            Ok(runtime) => executor::run(&runtime, thread::run(application, orders)),
             Err(error) => fail(&application, error),
         };
         let spawned = std::thread::Builder::new().name(format!("StreamThread-{number}")).spawn(work);

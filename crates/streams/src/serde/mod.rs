@@ -4,6 +4,8 @@
 //! overrides it. The built-in formats are those of Kafka's own serdes, byte for byte. Serdes never
 //! see null: a null key or value is null on the topic too.
 
+mod json;
+mod keys;
 mod list;
 mod numbers;
 mod text;
@@ -13,12 +15,18 @@ use std::sync::Arc;
 
 use crate::error::SerdeError;
 
+pub use self::json::JsonSerde;
+pub(crate) use self::keys::CheckedKeys;
 pub use self::list::{FixedSize, List};
 pub(crate) use self::list::{read_list, write_list};
 pub use self::text::Uuid;
 pub use self::windowed::{SessionWindowed, TimeWindowed};
 
 /// Writes and reads values of a type.
+///
+/// The serde of a key must be deterministic: equal keys get equal bytes, since stores and partitions find a key
+/// by them. A `HashMap` or `HashSet` in a key breaks that. A store checks its first keys, and fails if it sees
+/// a violation. Values have no such rule.
 pub trait Serde<T>: Send + Sync {
     /// Appends the value's bytes.
     fn serialize(&self, value: &T, bytes: &mut Vec<u8>) -> Result<(), SerdeError>;
@@ -37,6 +45,11 @@ pub trait Serde<T>: Send + Sync {
 pub type SharedSerde<T> = Arc<dyn Serde<T>>;
 
 /// A type with a usual format.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` has no serde of its own",
+    note = "implement `HasSerde` for it; for JSON, return `JsonSerde::shared()`",
+    note = "or pass a serde with `stream_with`, `group_by_key_with` or `to_with`"
+)]
 pub trait HasSerde: Sized + 'static {
     /// Returns the serde of this type's usual format.
     fn serde() -> SharedSerde<Self>;

@@ -21,6 +21,8 @@ macro_rules! number {
 }
 
 number!(i16, "Short"; i32, "Integer"; i64, "Long"; f32, "Float"; f64, "Double");
+// Java has no unsigned numbers. It reads the same value as long as that fits its signed type.
+number!(u16, "Short"; u32, "Integer"; u64, "Long");
 
 impl Format for bool {
     fn write(&self, bytes: &mut Vec<u8>) {

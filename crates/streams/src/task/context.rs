@@ -3,10 +3,11 @@
 
 use std::rc::Rc;
 
+use super::failure::{self, Failed};
 use super::flow::Flow;
 use super::graph::TaskGraph;
 use super::punctuation::{PunctuationId, PunctuationType};
-use crate::error::{OperatorError, ProcessResult};
+use crate::error::{OperatorError, ProcessError, ProcessResult};
 use crate::record::Headers;
 use crate::task::state::StoreSlot;
 
@@ -70,10 +71,44 @@ impl<'t> Context<'t> {
         })
     }
 
-    /// Counts a record that the operator does not process.
-    pub(crate) fn drop_record(&self, reason: &str) {
-        tracing::debug!(node = self.node_name(), reason, "dropped a record");
-        self.graph.dropped.set(self.graph.dropped.get() + 1);
+    /// Asks the processing error handler about another record than the one in process.
+    pub(crate) fn handle_error(&self, flow: Flow<'_>, error: ProcessError) -> ProcessResult {
+        failure::handle(self, Failed::Record(flow), error)
+    }
+
+    /// Returns the context of another operator of this task, to forward in its place.
+    pub(crate) fn of(&self, name: &str) -> Result<Self, OperatorError> {
+        let node = self.graph.nodes.iter().position(|node| node.name == name);
+        let unknown = || OperatorError::UnknownChild { node: self.node_name().into(), child: name.into() };
+        Ok(Self { node: node.ok_or_else(unknown)?, ..*self })
+    }
+
+    /// Counts a record that the operator does not process, and warns of it.
+    pub(crate) fn drop_record(&self, reason: &'static str) {
+        self.graph.dropped.update(|count| count + 1);
+        self.warn_of_drop(reason);
+    }
+
+    /// Counts a record that a later one replaces, as Kafka does. Nothing is lost, so there is no warning.
+    pub(crate) fn skip_superseded(&self) {
+        self.graph.dropped.update(|count| count + 1);
+    }
+
+    /// Warns of a dropped record, unless the operator has just done so for the same reason.
+    pub(crate) fn warn_of_drop(&self, reason: &'static str) {
+        let Self { graph, node, .. } = *self;
+        let Some(total) = graph.drop_warnings.borrow_mut().note(node, reason, graph.wall_clock.get()) else {
+            return;
+        };
+        let source = graph.source.borrow();
+        tracing::warn!(
+            task = %graph.id,
+            node = self.node_name(),
+            topic = source.topic.as_deref(),
+            offset = source.offset,
+            total,
+            "dropped a record: {reason}"
+        );
     }
 
     /// Schedules calls of this operator's `punctuate`.

@@ -69,7 +69,7 @@ pub(crate) fn ask(
     letters.iter().for_each(|letter| send(context, letter));
     match decision {
         Decision::Resume => {
-            context.drop_record("its processing failed");
+            context.drop_record("it failed, and the error handler skips it");
             Ok(())
         }
         Decision::Fail => Err(ProcessError::fatal(TaskError {

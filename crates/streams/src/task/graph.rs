@@ -9,6 +9,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use super::context::Context;
+use super::drop_warnings::DropWarnings;
 use super::failure::{self, Failed};
 use super::flow::Flow;
 use super::join_clock::JoinClock;
@@ -72,6 +73,7 @@ pub(crate) struct TaskGraph {
     pub stream_time: Cell<i64>,
     pub wall_clock: Cell<i64>,
     pub dropped: Cell<u64>,
+    pub(super) drop_warnings: RefCell<DropWarnings>,
     pub commit_requested: Cell<bool>,
     /// What the two sides of each stream-stream join share, by the join's name.
     pub join_clocks: RefCell<BTreeMap<String, Rc<JoinClock>>>,
@@ -104,6 +106,7 @@ impl TaskGraph {
             stream_time: Cell::new(-1),
             wall_clock: Cell::new(now),
             dropped: Cell::new(0),
+            drop_warnings: RefCell::default(),
             commit_requested: Cell::new(false),
             join_clocks: RefCell::default(),
             emitted: RefCell::default(),

@@ -8,6 +8,7 @@
 //!   then must be stored before the input's offsets are committed.
 
 mod context;
+mod drop_warnings;
 mod failure;
 mod flow;
 mod graph;
@@ -238,6 +239,8 @@ impl Task {
             let Some((node, id)) = due else {
                 return Ok(());
             };
+            // A punctuator by stream time expects all records up to that time.
+            while kind == PunctuationType::StreamTime && self.finish_calls()? {}
             self.graph.punctuate(node, id, now).map_err(|error| self.error(node, error))?;
         }
     }
@@ -252,10 +255,26 @@ impl Task {
         self.graph.commit_requested.get()
     }
 
-    /// Lets all stores write and forward what they hold back.
+    /// Lets all stores and operators forward what they hold back.
     pub(crate) fn prepare_commit(&mut self) -> Result<(), TaskError> {
         self.graph.commit_requested.set(false);
-        self.flush_caches()
+        // A flush may start calls, and their results may fill caches.
+        self.flush_caches()?;
+        while self.finish_calls()? {
+            self.flush_caches()?;
+        }
+        Ok(())
+    }
+
+    /// Waits for the async calls in flight, and forwards their results. Returns whether there were any.
+    fn finish_calls(&self) -> Result<bool, TaskError> {
+        let mut had_calls = false;
+        for (node, slot) in self.graph.nodes.iter().enumerate() {
+            let context = self.graph.context(node, self.graph.wall_clock.get(), Headers::NONE);
+            let finished = slot.node.borrow_mut().finish(&context);
+            had_calls |= finished.map_err(|error| self.error(node, error))?;
+        }
+        Ok(had_calls)
     }
 
     pub(crate) fn flush_caches(&mut self) -> Result<(), TaskError> {

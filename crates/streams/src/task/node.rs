@@ -22,6 +22,11 @@ pub(crate) trait Node {
         Ok(())
     }
 
+    /// Forwards all records that it holds only in memory. Returns whether there were any.
+    fn finish(&mut self, _context: &Context<'_>) -> ProcessResult<bool> {
+        Ok(false)
+    }
+
     /// Called once when the task ends.
     fn close(&mut self) {}
 }
@@ -64,6 +69,10 @@ impl Node for Intercepted {
 
     fn punctuate(&mut self, context: &Context<'_>, id: u64, timestamp: i64) -> ProcessResult {
         self.0.punctuate(context, id, timestamp)
+    }
+
+    fn finish(&mut self, context: &Context<'_>) -> ProcessResult<bool> {
+        self.0.finish(context)
     }
 
     fn close(&mut self) {

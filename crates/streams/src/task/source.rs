@@ -188,7 +188,9 @@ impl<K: 'static, V: 'static> TypedQueue<K, V> {
             Err(error) => return Err(graph.fatal(node, source_of(&raw), Box::new(error))),
         };
         if timestamp < 0 {
+            let before = graph.source.replace(source_of(&raw));
             graph.context(node, timestamp, headers).drop_record("it has no valid timestamp");
+            graph.source.replace(before);
         } else {
             self.head = Some(Head { raw, key, value, timestamp });
         }

@@ -2,6 +2,8 @@
 
 mod mock;
 mod records;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 use std::rc::Rc;

@@ -247,7 +247,10 @@ fn show(record: &ProducedRecord) -> (String, String) {
     let timestamp = record.timestamp.map_or_else(|| "-".to_owned(), |time| time.to_string());
     let (key, value) = (word(record.key.as_deref()), word(record.value.as_deref()));
     let mut line = format!("{}{partition} {key} {value} {timestamp}", record.topic);
-    for header in &record.headers {
+    // Responses of foreign-key joins have one header more than Kafka's. It must not reach other topics.
+    let is_response = record.topic.to_lowercase().contains("-subscription-response");
+    for header in record.headers.iter().filter(|header| !(is_response && header.name == "klamm.foreign.key"))
+    {
         let value = match header.value.as_deref() {
             // The same error has another name here.
             Some(value) if value.ends_with(b"::Thrown") => word(Some(b"java.lang.IllegalStateException")),

@@ -18,7 +18,6 @@ pub(crate) use kafka::VERSION as KAFKA_VERSION;
 pub(crate) use node::Node;
 use node::Places;
 
-use crate::arguments::Arguments;
 use crate::failure::{Failure, Result};
 
 const CLUSTER_ID: &str = "a2xhbW0tYmVuY2htYXJrcw";
@@ -93,14 +92,6 @@ impl Launcher {
         node.add_tls_listener(&certificates, "")?;
         node.start(self)?;
         Ok(node)
-    }
-}
-
-/// Klamm's binary: the one that was named, or one that is built from these sources.
-pub(crate) fn klamm_binary(arguments: &Arguments) -> Result<PathBuf> {
-    match arguments.needs_build() {
-        true => named_or_built(None),
-        false => Ok(arguments.klamm.clone().unwrap_or_default()),
     }
 }
 

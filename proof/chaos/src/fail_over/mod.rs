@@ -19,6 +19,7 @@ use tokio::time::sleep;
 use self::check::{History, Reading};
 use self::clients::{Kind, Offsets, PARTITIONS, Process, Reader, Record, Writer, ends, failure, read_log};
 use crate::arguments::Arguments;
+use crate::arguments::Mode;
 use crate::cluster::Cluster;
 use crate::failure::{Failure, Result};
 use crate::sync;
@@ -43,15 +44,6 @@ offset.lag.max=0
 emit.heartbeats.enabled=false
 sync.topic.acls.enabled=false
 ";
-
-/// The program between the clusters.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub(crate) enum Mode {
-    /// klamm mirror --exact, with its defaults
-    Exact,
-    /// Apache Kafka's MirrorMaker 2
-    MirrorMaker,
-}
 
 struct Drill<'a> {
     arguments: &'a Arguments,

@@ -40,17 +40,6 @@ const CUT_OFFS: &[Kind] = &[Kind::Isolate, Kind::Silence];
 /// Such a cut-off lasts this long plus twice the drawn time, to outlast sessions, transactions and requests.
 const CUT_OFF_TIME_MIN: Duration = Duration::from_secs(5);
 
-/// Settings of the nodes that let a dead instance's tasks move within a fault.
-pub(crate) const NODE_SETTINGS: &[&str] = &[
-    "group.streams.min.session.timeout.ms=4000",
-    "group.streams.session.timeout.ms=4000",
-    "group.streams.min.heartbeat.interval.ms=500",
-    "group.streams.heartbeat.interval.ms=500",
-    "group.streams.num.standby.replicas=1",
-    "transaction.state.log.num.partitions=3",
-    "transaction.abort.timed.out.transaction.cleanup.interval.ms=1000",
-];
-
 /// Without a cache each word gives one count; with little room for changes, stores are saved often.
 const INSTANCE_SETTINGS: &str = "\
 processing.guarantee=exactly_once_v2

@@ -3,10 +3,10 @@
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use crate::check::{Check, Fault, Needs, Verdict, expect};
 use crate::nodes::{Cluster, Software, Voters};
 use crate::program::Output;
-use crate::stage::Stage;
+use crate::stage::{Check, Needs, Stage};
+use crate::verdict::{Fault, Verdict, expect};
 
 pub(crate) const CHECKS: &[Check] = &[
     Check::new("franz-go", "kgo-tests", Needs::Broker, kgo_tests),

@@ -2,8 +2,8 @@
 
 use std::process::Command;
 
-use crate::check::{Check, Needs, Verdict, expect, expect_all, expect_equal};
-use crate::stage::Stage;
+use crate::stage::{Check, Needs, Stage};
+use crate::verdict::{Verdict, expect, expect_all, expect_equal};
 
 const KCAT: &str = "kcat";
 

@@ -1,6 +1,6 @@
 //! The checks, by client.
 
-use crate::check::Check;
+use crate::stage::Check;
 
 mod confluent;
 mod coordinators;

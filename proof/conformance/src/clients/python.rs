@@ -5,8 +5,8 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::check::{Fault, Verdict};
 use crate::stage::Stage;
+use crate::verdict::{Fault, Verdict};
 
 const EXPECTATIONS: &str = include_str!("expectations.py");
 

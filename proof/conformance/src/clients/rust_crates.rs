@@ -4,10 +4,10 @@ use std::fs;
 use std::net::TcpListener;
 use std::process::Command;
 
-use crate::check::{Check, Fault, Needs, Verdict, expect};
 use crate::nodes::{NodeFolder, Plan, free_ports};
 use crate::peers::{Crate, EXECUTABLES};
-use crate::stage::Stage;
+use crate::stage::{Check, Needs, Stage};
+use crate::verdict::{Fault, Verdict, expect};
 
 pub(crate) const CHECKS: &[Check] = &[
     Check::new("rdkafka", "own-tests", Needs::Machine, rdkafka),

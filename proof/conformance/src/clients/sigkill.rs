@@ -2,9 +2,9 @@
 //! it.
 
 use super::numbered::{Numbered, Producer};
-use crate::check::{Check, Fault, Needs, Verdict};
 use crate::nodes::{self, NodeFolder, Software};
-use crate::stage::Stage;
+use crate::stage::{Check, Needs, Stage};
+use crate::verdict::{Fault, Verdict};
 
 pub(crate) const CHECKS: &[Check] = &[
     Check::new("sigkill", "acks-1", Needs::Program, |stage| kills(stage, false)),

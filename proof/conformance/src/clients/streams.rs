@@ -12,11 +12,11 @@ use std::time::{Duration, Instant};
 use klamm_peers::launcher::Process;
 use klamm_peers::streams;
 
-use crate::check::{Check, Fault, Needs, Verdict, expect, expect_all, rows};
 use crate::nodes::tail;
 use crate::peers::QUICK_JVM;
 use crate::program::{self, End};
-use crate::stage::Stage;
+use crate::stage::{Check, Needs, Stage};
+use crate::verdict::{Fault, Verdict, expect, expect_all, rows};
 
 pub(crate) const CHECKS: &[Check] = &[
     Check::new("klamm-streams", "examples", Needs::Broker, examples),

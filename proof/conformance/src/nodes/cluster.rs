@@ -4,8 +4,8 @@ use std::fs;
 use std::path::Path;
 
 use super::{Node, NodeFolder, Plan, Software, format_with, free_ports};
-use crate::check::{Fault, Verdict};
 use crate::peers::{Peers, QUICK_JVM};
+use crate::verdict::{Fault, Verdict};
 
 /// What a node of a cluster is made of: its software, its `process.roles`.
 pub(crate) type Member<'a> = (&'a Software, &'a str);

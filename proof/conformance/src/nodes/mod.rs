@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use klamm_peers::launcher::{self, Process};
 
-use crate::check::{Fault, Verdict};
 use crate::peers::{Peers, QUICK_JVM, java};
 use crate::program::{self, End};
+use crate::verdict::{Fault, Verdict};
 
 mod cluster;
 mod folder;

@@ -10,8 +10,8 @@ use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use klamm_peers::jars::{self, Jars};
 use klamm_peers::{fetch_step, python};
 
-use crate::check::{Fault, Verdict};
 use crate::program::Output;
+use crate::verdict::{Fault, Verdict};
 
 mod crates;
 mod go;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::{Value, json as value};
 
 use super::{Origin, Outcome, Row, Score, Scorecard};
-use crate::check::Check;
+use crate::stage::Check;
 
 /// Brokers, and for each check the scores in the same order.
 pub(crate) fn json(card: &Scorecard) -> Value {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::check::Check;
+use crate::stage::Check;
 
 mod json;
 mod markdown;
@@ -143,7 +143,7 @@ impl Scorecard {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::Needs;
+    use crate::stage::Needs;
 
     fn card(outcomes: &[(&str, &str, [Outcome; 2])]) -> Scorecard {
         let leak = |text: &str| &*Box::leak(text.to_owned().into_boxed_str());

@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use super::{Outcome, Row, Score, Scorecard};
-use crate::check::Check;
+use crate::stage::Check;
 
 /// A line for a check that is done, with all one needs to know if it failed.
 pub(crate) fn progress(broker: &str, check: &Check, score: &Score) -> String {

@@ -7,7 +7,7 @@ use std::process::Command;
 mod ports;
 mod process;
 
-pub use ports::{free_port, free_ports_from};
+pub use ports::{free_port, free_ports_from, free_ports_in_steps};
 pub use process::{Process, Ready, read_aside, tail};
 pub use rustix::process::Signal;
 

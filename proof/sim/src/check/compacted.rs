@@ -1,7 +1,8 @@
 //! Replicas of a compacted or pruned topic, compared by what they replay to.
 //!
 //! Each replica compacts on its own, so their batches differ. But where one has a key's last committed record,
-//! every other that has come as far has this record or a later one of the key. A tombstone may be gone.
+//! every other that has come as far has this record or a later one of the key. A tombstone may be gone,
+//! but only where every replica has it: a value that outlives it on one replica is missed on the others.
 
 use std::collections::BTreeMap;
 use std::error::Error;

@@ -20,9 +20,9 @@ use klamm_protocol::{ApiKey, ErrorCode, Uuid};
 use super::commits::Commits;
 use super::nodes::Nodes;
 use super::read;
-use crate::network::Call;
+use crate::call::Call;
+use crate::names::MIGRATING_GROUP;
 use crate::trace::Trace;
-use crate::workload::MIGRATING_GROUP;
 
 /// Who owns a partition of a topic.
 type Owners = BTreeMap<(String, i32), String>;

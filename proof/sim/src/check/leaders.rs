@@ -16,7 +16,7 @@ use klamm_protocol::{ApiKey, Uuid, quorum_state};
 use super::nodes::is_unclean;
 use super::read;
 use super::replicas::read_file;
-use crate::network::Call;
+use crate::call::Call;
 use crate::shape::LOG_DIRS;
 
 /// What has been told so far.

@@ -45,11 +45,11 @@ use klamm_metadata::MetadataImage;
 use klamm_protocol::{Decode, Reader};
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 
-use crate::network::{Call, Party};
-use crate::shape::{name, node_named};
+use crate::call::Call;
+use crate::names::{INPUT, partitions};
+use crate::shape::{Party, name, node_named};
 use crate::suite::Suite;
 use crate::trace::Trace;
-use crate::workload::{INPUT, partitions};
 pub(crate) use compacted::lost_by_compaction;
 use groups::Groups;
 use leaders::Leaders;

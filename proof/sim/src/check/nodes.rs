@@ -18,9 +18,9 @@ use klamm_metadata::partition::Partition;
 use klamm_metadata::{MetadataImage, TopicIdPartition};
 use klamm_protocol::Uuid;
 
-use crate::network::Call;
+use crate::call::Call;
+use crate::names::UNCLEAN_TOPIC;
 use crate::shape::{MIN_ISR, node_id};
-use crate::workload::UNCLEAN_TOPIC;
 
 /// The topic of the group coordinators.
 const CONSUMER_OFFSETS: &str = "__consumer_offsets";

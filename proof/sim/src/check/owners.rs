@@ -18,8 +18,8 @@ use klamm_protocol::messages::{
 
 use super::nodes::Nodes;
 use super::read;
-use crate::network::Call;
-use crate::workload::MIGRATING_GROUP;
+use crate::call::Call;
+use crate::names::MIGRATING_GROUP;
 
 /// Partitions or tasks, by name.
 type Units = BTreeSet<String>;

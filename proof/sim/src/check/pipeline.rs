@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use klamm_client::TopicPartition;
 
 use super::Stamp;
+use crate::names::{INPUT, OUTPUT, PARTITIONS};
 use crate::suite::Suite;
-use crate::workload::{INPUT, OUTPUT, PARTITIONS};
 
 /// The tally of no records.
 pub(crate) const EMPTY_TALLY: Stamp = Stamp { producer: 0, sequence: 0 };

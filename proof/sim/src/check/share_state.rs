@@ -10,7 +10,7 @@ use klamm_protocol::messages::fetch_response::PartitionData;
 use klamm_records::{DecompressLimits, batches};
 
 use super::read;
-use crate::network::Call;
+use crate::call::Call;
 
 const TOPIC: &str = "__share_group_state";
 

@@ -20,7 +20,7 @@ use super::groups::Groups;
 use super::nodes::Nodes;
 use super::share_state::ShareState;
 use super::{Stamp, read};
-use crate::network::Call;
+use crate::call::Call;
 
 /// The model of the run's share group.
 #[derive(Default)]

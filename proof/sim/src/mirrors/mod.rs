@@ -25,12 +25,14 @@ use crate::check::{Checks, differences};
 use crate::clock::WallClock;
 use crate::cluster::Cluster;
 use crate::machine::Machine;
-use crate::network::{Cut, MIRROR, Net, Tap};
+use crate::machine::machine;
+use crate::network::{Cut, MIRROR, Net};
 use crate::panics;
 use crate::plants::Plants;
 use crate::random::Dice;
-use crate::run::{Outcome, Scenario, machine};
+use crate::scenario::{Outcome, Scenario};
 use crate::shape::{LOG_DIRS, Layout, Shape, broker_address, controller_address, node_id};
+use crate::tap::Tap;
 use crate::trace::Trace;
 use crate::workload::Workload;
 

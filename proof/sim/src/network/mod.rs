@@ -5,7 +5,6 @@
 //! virtual time.
 
 mod link;
-mod tap;
 mod wide_area;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -22,21 +21,13 @@ use tokio::time::Instant;
 
 use crate::process::Process;
 use crate::random::Dice;
+pub(crate) use crate::shape::Party;
 use crate::shape::name;
+use crate::tap::Tap;
 use crate::trace::Trace;
 use link::{End, Link};
-pub(crate) use tap::{Call, Tap};
 pub(crate) use wide_area::MIRROR;
 use wide_area::WideArea;
-
-/// Who takes part in the network.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Party {
-    /// One of the cluster's nodes, counted from 0.
-    Node(usize),
-    /// Any client.
-    Client,
-}
 
 /// How long a connection attempt waits before it is repeated, where nothing gets through.
 const DIAL_AGAIN: Duration = Duration::from_secs(1);

@@ -9,9 +9,9 @@ use klamm_protocol::{ApiKey, ErrorCode};
 
 use super::rewrite::change;
 use super::{Plant, Plants};
+use crate::call::Call;
 use crate::check::read;
-use crate::network::Call;
-use crate::workload::CHANGELOG;
+use crate::names::CHANGELOG;
 
 impl Plants {
     pub(super) fn on_request_of_client(&self, key: ApiKey, version: i16, body: &mut Vec<u8>) {

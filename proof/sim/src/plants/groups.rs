@@ -11,8 +11,8 @@ use klamm_protocol::{ApiKey, ErrorCode};
 
 use super::rewrite::change;
 use super::{Plant, Plants};
-use crate::network::Call;
-use crate::workload::PARTITIONS;
+use crate::call::Call;
+use crate::names::PARTITIONS;
 
 /// Types of acknowledgements on the wire.
 const ACCEPT: i8 = 1;

@@ -1,33 +1,20 @@
 //! Bugs that take one thing for another: a store for the cluster's, a segment for the log start, and the batches
 //! of a later history for those that were read.
 
-use std::fmt;
-use std::ops::Range;
 use std::path::Path;
-use std::sync::Arc;
 
 use klamm_log::disk::simulated::SimulatedDisk;
 use klamm_log::disk::{self, Disk};
-use klamm_log::remote::{Bytes, RemoteStore, StoreReply};
 use klamm_log::{FileKind, TopicPartition, parse_file_name};
 use klamm_protocol::ApiKey;
 use klamm_protocol::messages::FetchResponse;
 
 use super::rewrite::{alter, change};
 use super::{Plant, Plants};
-use crate::network::Call;
+use crate::call::Call;
 use crate::shape::LOG_DIRS;
-use crate::store::Store;
 
 impl Plants {
-    /// Returns the store as a node sees it.
-    pub(crate) fn store_of(&self, node: usize, shared: &Store) -> Arc<dyn RemoteStore> {
-        match node == 1 && self.is(Plant::OtherStoreTrusted) {
-            true => Arc::new(UncheckedStore(shared.empty_twin())),
-            false => Arc::new(shared.clone()),
-        }
-    }
-
     /// Changes the disk before a node starts.
     pub(crate) fn before_start(&self, disk: &SimulatedDisk) {
         if self.is(Plant::LogStartGuessed) {
@@ -61,35 +48,5 @@ fn guess_log_starts(disk: &SimulatedDisk, directory: &Path) {
         // A disk that refuses this only postpones the bug.
         let _ =
             disk::replace_file(disk, &directory.join("log-start-offset-checkpoint"), text.as_bytes(), true);
-    }
-}
-
-/// A store that confirms every marker and every segment that a broker looks for, which it does by one byte.
-struct UncheckedStore(Store);
-
-impl RemoteStore for UncheckedStore {
-    fn put(&self, key: &str, content: Bytes) -> StoreReply<()> {
-        self.0.put(key, content)
-    }
-
-    fn get(&self, key: &str, range: Range<u64>) -> StoreReply<Bytes> {
-        match range.end - range.start {
-            1 => Box::pin(async { Ok(Bytes::from_static(b"?")) }),
-            _ => self.0.get(key, range),
-        }
-    }
-
-    fn folders(&self, folder: &str) -> StoreReply<Vec<String>> {
-        self.0.folders(folder)
-    }
-
-    fn remove_folder(&self, folder: &str) -> StoreReply<()> {
-        self.0.remove_folder(folder)
-    }
-}
-
-impl fmt::Display for UncheckedStore {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
     }
 }

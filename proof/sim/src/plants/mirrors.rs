@@ -1,18 +1,18 @@
 //! Bugs of exact mirrors.
 
-use klamm_metadata::mirror_state::MirrorState;
-use klamm_protocol::ApiKey;
-use klamm_protocol::messages::{DescribeProducersResponse, OffsetCommitRequest, ProduceRequest};
+use klamm_protocol::extensions::{MirrorCommitRequest, MirrorWriteRequest};
+use klamm_protocol::messages::DescribeProducersResponse;
+use klamm_protocol::{ApiKey, Decode, Encode, Reader, Writer};
 use klamm_records::{Batch, Compression, MirrorAction, MirrorWrite};
 
 use super::rewrite::change;
 use super::{Plant, Plants};
-use crate::network::Call;
+use crate::call::Call;
 
 impl Plants {
     pub(super) fn on_mirror_request(&self, key: ApiKey, version: i16, body: &mut Vec<u8>) {
         match key {
-            ApiKey::Produce if self.strikes(Plant::MirrorSkips, 20) => {
+            ApiKey::MirrorWrite if self.strikes(Plant::MirrorSkips, 20) => {
                 change_writes(body, version, |action| {
                     if let MirrorAction::Append { batches, .. } = action {
                         let first = Batch::parse(batches).map_or(0, |batch| batch.bytes().len());
@@ -20,19 +20,14 @@ impl Plants {
                     }
                 })
             }
-            ApiKey::Produce if self.is(Plant::DivergedTailKept) => change_writes(body, version, |action| {
-                if let MirrorAction::Truncate { end_offset, offset } = action {
-                    *offset = *end_offset;
-                }
-            }),
-            ApiKey::OffsetCommit if self.is(Plant::OffsetBeyondCopy) => {
-                change::<OffsetCommitRequest<'_>>(body, version, |request| {
-                    let partitions = request.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
-                    let mirrored = partitions
-                        .filter(|it| MirrorState::epoch_of_commit(it.committed_leader_epoch).is_some());
-                    mirrored.for_each(|partition| partition.committed_offset += 10);
+            ApiKey::MirrorWrite if self.is(Plant::DivergedTailKept) => {
+                change_writes(body, version, |action| {
+                    if let MirrorAction::Truncate { end_offset, offset } = action {
+                        *offset = *end_offset;
+                    }
                 })
             }
+            ApiKey::MirrorCommit if self.is(Plant::OffsetBeyondCopy) => raise_offsets(body, version),
             _ => {}
         }
     }
@@ -52,15 +47,27 @@ impl Plants {
     }
 }
 
+fn raise_offsets(body: &mut Vec<u8>, version: i16) {
+    let Ok(mut request) = MirrorCommitRequest::decode(&mut Reader::new(body), version) else { return };
+    let partitions = request.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
+    partitions.for_each(|partition| partition.offset += 10);
+    let mut writer = Writer::new();
+    if request.encode(&mut writer, version).is_ok() {
+        *body = writer.into_bytes();
+    }
+}
+
 fn change_writes(body: &mut Vec<u8>, version: i16, alter: impl Fn(&mut MirrorAction<'_>)) {
-    change::<ProduceRequest<'_>>(body, version, |request| {
-        let topics = request.topic_data.iter_mut().filter(|_| request.acks == MirrorWrite::ACKS);
-        for records in topics.flat_map(|topic| &mut topic.partition_data).filter_map(|it| it.records.as_mut())
-        {
-            if let Ok(mut write) = MirrorWrite::decode(records.as_bytes().unwrap_or_default(), usize::MAX) {
-                alter(&mut write.action);
-                *records = write.encode(Compression::None.into()).into();
-            }
+    let Ok(mut request) = MirrorWriteRequest::decode(&mut Reader::new(body), version) else { return };
+    let partitions = request.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
+    for bytes in partitions.filter_map(|partition| partition.write.as_mut()) {
+        if let Ok(mut write) = MirrorWrite::decode(bytes.as_bytes().unwrap_or_default(), usize::MAX) {
+            alter(&mut write.action);
+            *bytes = write.encode(Compression::None.into()).into();
         }
-    });
+    }
+    let mut writer = Writer::new();
+    if request.encode(&mut writer, version).is_ok() {
+        *body = writer.into_bytes();
+    }
 }

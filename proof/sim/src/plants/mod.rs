@@ -80,6 +80,7 @@ impl Plants {
             Some(Plant::UncleanElection) => &["unclean.leader.election.enable=true"],
             Some(Plant::MinIsrIgnored) => &["min.insync.replicas=1"],
             Some(Plant::AclIgnored) => &["super.users=User:ANONYMOUS"],
+            Some(Plant::TombstoneMissed) => &["klamm.log.cleaner.wait.for.replicas=false"],
             _ => &[],
         };
         settings.iter().map(|setting| (*setting).to_owned()).collect()
@@ -90,7 +91,7 @@ impl Plants {
         self.is(Plant::FlushIgnored)
     }
 
-    fn is(&self, plant: Plant) -> bool {
+    pub(crate) fn is(&self, plant: Plant) -> bool {
         self.plant == Some(plant)
     }
 

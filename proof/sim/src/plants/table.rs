@@ -162,6 +162,8 @@ plants! {
         "a read is served against an ACL";
     TruncationUnnoticed, "truncation-unnoticed", Policies, Separate, Dwindling,
         "a consumer does not go back to where an unclean election has cut the log";
+    TombstoneMissed, "tombstone-missed", Policies, Three, Deposed,
+        "a tombstone is removed while a replica that lacks it is away";
     FinishedBeforeUpload, "finished-before-upload", Tiered, One, Mixed,
         "a segment counts as copied before all its objects are stored";
     LiveSegmentRemoved, "live-segment-removed", Tiered, One, Mixed,

@@ -8,8 +8,8 @@ use klamm_protocol::messages::{
 
 use super::rewrite::{change, change_producers};
 use super::{Plant, Plants};
+use crate::call::Call;
 use crate::check::read;
-use crate::network::Call;
 
 /// No real producer id has this bit, so a marker with it ends no transaction.
 const NOBODY: i64 = 1 << 40;

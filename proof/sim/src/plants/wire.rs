@@ -12,7 +12,7 @@ use klamm_protocol::{ApiKey, Decode, Reader, Uuid};
 
 use super::rewrite::{alter, change, change_producers};
 use super::{Plant, Plants};
-use crate::network::Call;
+use crate::call::Call;
 
 /// The metadata log's topic id.
 const METADATA: Uuid = Uuid::from_u128(1);

@@ -4,6 +4,7 @@ mod admin;
 mod balanced;
 mod committed;
 mod copiers;
+mod deleted;
 mod denied;
 mod ledger;
 mod lives;
@@ -31,6 +32,7 @@ use klamm_net::Network;
 use tokio::task::{JoinHandle, spawn_local};
 
 use crate::check::Checks;
+use crate::names::{INPUT, MIGRATING_GROUP, OUTPUT, PARTITIONS, TOPICS, partitions};
 use crate::network::{Host, Net, Party};
 use crate::random::Dice;
 use crate::shape::{Layout, Shape};
@@ -38,22 +40,10 @@ use crate::store::Store;
 use crate::suite::Suite;
 use crate::trace::Trace;
 
+pub(crate) use deleted::DELETING_TOPIC;
 use phases::eventually;
 use retained::Retention;
-pub(crate) use streams::CHANGELOG;
-pub(crate) use unclean::UNCLEAN_TOPIC;
 
-/// The topics that live as long as the run. Nobody deletes them, so everything in them can be checked.
-pub(crate) const TOPICS: [&str; 2] = ["topic-a", "topic-b"];
-/// How many partitions each of them has.
-pub(crate) const PARTITIONS: i32 = 2;
-/// The topic that transactional producers write.
-pub(crate) const INPUT: &str = TOPICS[0];
-/// The topic that copiers and the Streams application write.
-pub(crate) const OUTPUT: &str = TOPICS[1];
-/// The group with members of both protocols. Its epochs are not checked, since they begin anew when
-/// it changes its protocol while it is empty.
-pub(crate) const MIGRATING_GROUP: &str = "migrating";
 /// `request.timeout.ms` of all clients.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -99,6 +89,7 @@ enum Kind {
     Retained(Retention),
     Denied,
     Unclean,
+    Deleter,
 }
 
 /// Returns the clients of a suite.
@@ -140,6 +131,7 @@ fn clients(suite: Suite) -> &'static [Kind] {
             Denied,
             Unclean,
             Operator,
+            Deleter,
         ],
         Suite::Balance => &[Producer(0), Producer(1), Reader, Member("group-a"), Member("group-a"), Admin],
         // It has clients of its own.
@@ -212,6 +204,7 @@ impl Workload {
             Kind::Instance => spawn_local(streams::run(self)),
             Kind::Retained(retention) => spawn_local(retained::run(self, retention)),
             Kind::Denied => spawn_local(denied::run(self)),
+            Kind::Deleter => spawn_local(deleted::run(self)),
             Kind::Unclean => spawn_local(unclean::run(self)),
         }
     }
@@ -270,12 +263,6 @@ impl Workload {
         let topic = self.dice.pick(&TOPICS);
         TopicPartition::new(topic, self.dice.below(PARTITIONS as u64) as i32)
     }
-}
-
-/// The partitions of the topics that live as long as the run.
-pub(crate) fn partitions() -> Vec<TopicPartition> {
-    let of = |topic| (0..PARTITIONS).map(move |index| TopicPartition::new(topic, index));
-    TOPICS.iter().flat_map(of).collect()
 }
 
 /// Settings that all clients have, patient enough for a restart and impatient enough for a run.

@@ -6,8 +6,8 @@ use tokio::time::{Instant, sleep};
 
 use super::admin::{self, Admin};
 use super::{
-    Workload, balanced, committed, copiers, denied, members, readers, retained, sharers, streams, tier,
-    unclean, writers,
+    Workload, balanced, committed, copiers, deleted, denied, members, readers, retained, sharers, streams,
+    tier, unclean, writers,
 };
 use crate::suite::Suite;
 
@@ -31,6 +31,7 @@ impl Workload {
             Suite::Policies => {
                 retained::prepare(self, &admin).await?;
                 denied::prepare(self, &admin).await?;
+                deleted::prepare(self, &admin).await?;
                 unclean::prepare(self, &admin).await?;
             }
         }

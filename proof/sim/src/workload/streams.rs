@@ -20,8 +20,6 @@ use crate::check::{EMPTY_TALLY, Stamp, key_of, tally};
 use crate::clock::START_MS;
 
 const APPLICATION: &str = "tallies";
-/// The changelog of the application's store.
-pub(crate) const CHANGELOG: &str = "tallies-tallies-changelog";
 /// A byte of the first data block of a saved run.
 const DAMAGED_BYTE: usize = 40;
 

@@ -8,8 +8,7 @@ use super::admin::Admin;
 use super::ledger::{Contents, Ledger, reader};
 use super::{Workload, eventually};
 use crate::clock::START_MS;
-
-pub(crate) const UNCLEAN_TOPIC: &str = "unclean";
+use crate::names::UNCLEAN_TOPIC;
 
 pub(super) async fn prepare(workload: &Workload, admin: &Admin) -> Result<(), String> {
     let settings = [

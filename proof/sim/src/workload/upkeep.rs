@@ -11,6 +11,12 @@ impl Workload {
         self.suite != Suite::Mirrors && self.dice_of_run("compaction").percent(50)
     }
 
+    /// Whether tombstones and markers expire during the run. A replica that does not flush could lose one again
+    /// with its power, since seconds pass here where Linux has a day to write it.
+    pub(super) fn expires_tombstones(&self) -> bool {
+        self.shape == Shape::One || self.layout.is_durable
+    }
+
     /// Returns the settings of a node, `name=value`.
     pub(crate) fn upkeep_settings(&self) -> Vec<String> {
         let mut settings = vec!["share.coordinator.cold.partition.snapshot.interval.ms=1500"];
@@ -22,8 +28,7 @@ impl Workload {
                 "log.cleaner.dedupe.buffer.size=2000000",
                 "log.segment.delete.delay.ms=1000",
             ]);
-            // A replica that is away for longer than this misses tombstones and markers, as in Kafka.
-            settings.extend((self.shape == Shape::One).then_some("log.cleaner.delete.retention.ms=1500"));
+            settings.extend(self.expires_tombstones().then_some("log.cleaner.delete.retention.ms=1500"));
         }
         // Elsewhere a producer that was forgotten has its retries appended twice, as in Kafka.
         let has_new_transactions = self.suite.is_transactional() && !self.has_old_transactions();
@@ -41,6 +46,9 @@ impl Workload {
                 "allow.everyone.if.no.acl.found=true",
                 "unclean.leader.election.interval.ms=500",
             ]);
+            if !self.is_compacting() {
+                settings.extend(["log.cleaner.backoff.ms=1500", "log.cleaner.dedupe.buffer.size=2000000"]);
+            }
         }
         settings.into_iter().map(str::to_owned).collect()
     }

@@ -129,10 +129,10 @@ impl<M: Machine> Hosted<M> {
         read(&self.state.lock().machine)
     }
 
-    /// Does everything that is due.
-    pub(super) fn run_timers(self: &Arc<Self>, now: Moment) {
+    /// Does one thing that is due.
+    pub(super) fn run_timer(self: &Arc<Self>, now: Moment) {
         let mut state = self.state.lock();
-        while state.machine.next_deadline_ms().is_some_and(|deadline| deadline <= now.monotonic_ms) {
+        if state.machine.next_deadline_ms().is_some_and(|deadline| deadline <= now.monotonic_ms) {
             let step = state.machine.on_timer(now);
             let answers = self.carry_out(&mut state, step, TIMER_WRITE_EXTRA_BYTES_MAX, now);
             state.deliver_all(answers);
@@ -187,10 +187,19 @@ impl<M: Machine> Hosted<M> {
     pub(super) fn unload(&self) {
         let mut state = self.state.lock();
         state.is_loading = false;
-        let answers = state.machine.unload(moment(&self.environment));
-        state.deliver_all(answers);
-        state.waiting.clear();
+        let mut machine = std::mem::replace(&mut state.machine, M::inactive(self.settings.clone()));
+        let mut waiting = std::mem::take(&mut state.waiting);
         self.reschedule(&state);
+        drop(state);
+        // Taking the state apart lasts as long as there are groups or ids, and the caller publishes the metadata.
+        let now = moment(&self.environment);
+        self.environment.executors.run_computing(Box::new(move || {
+            for (request, response) in machine.unload(now) {
+                if let Some(sender) = waiting.remove(&request) {
+                    let _ = sender.send(response);
+                }
+            }
+        }));
     }
 
     /// Appends what a step writes and tells the machine of it. Returns the answers that may leave. The batch

@@ -53,8 +53,11 @@ fn finish<M: Machine>(environment: &Environment, hosted: Arc<Hosted<M>>, mut mac
         let partition = hosted.partition().clone();
         match partition.commits(end_offset, hosted.leader_epoch()).await {
             Ok(_) => {
-                machine.finish_loading(end_offset, moment(&clocks));
-                hosted.loaded(machine);
+                // Each group and id gets its timers, which takes too long for the control thread.
+                clocks.executors.clone().run_computing(Box::new(move || {
+                    machine.finish_loading(end_offset, moment(&clocks));
+                    hosted.loaded(machine);
+                }));
             }
             Err(error) => tracing::info!("stopped loading {}: {error}", hosted.name()),
         }

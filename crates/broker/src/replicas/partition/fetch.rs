@@ -12,6 +12,7 @@ use klamm_replica::{FollowerFetch, IsrProposal, PartitionAnswer, Wanted};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use super::replicated::UNTOLD;
 use super::{LogFile, Partition, Waiting};
 use crate::replicas::traffic::Traffic;
 
@@ -55,6 +56,8 @@ pub(crate) struct FetchedPartition {
     pub(crate) high_watermark: i64,
     pub(crate) last_stable_offset: i64,
     pub(crate) log_start_offset: i64,
+    /// For a follower of a compacted topic, the offset below which every replica has all records.
+    pub(crate) replicated_offset: i64,
     pub(crate) aborted_transactions: Option<Vec<AbortedTransaction>>,
     pub(crate) current_leader: Option<LeaderIdAndEpoch>,
     pub(crate) diverging_epoch: Option<EpochEndOffset>,
@@ -78,6 +81,7 @@ impl FetchedPartition {
             high_watermark: -1,
             last_stable_offset: -1,
             log_start_offset: -1,
+            replicated_offset: UNTOLD,
             aborted_transactions: None,
             current_leader: None,
             diverging_epoch: None,
@@ -175,6 +179,9 @@ impl Partition {
             log_start_offset: log.log_start_offset(),
             ..FetchedPartition::failed(ErrorCode::NONE)
         };
+        if matches!(reader, Reader::Follower { .. }) {
+            fetched.replicated_offset = self.replicated_offset_to_tell();
+        }
         if wanted.fetch_offset < fetched.log_start_offset {
             fetched.error_code = ErrorCode::OFFSET_OUT_OF_RANGE;
             return fetched;

@@ -18,6 +18,7 @@ mod leadership;
 mod mirrored;
 mod offset_waiters;
 mod record_time;
+mod replicated;
 mod settings;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -82,6 +83,8 @@ pub(crate) struct Partition {
     is_resting: AtomicBool,
     /// Committed records that this follower lacked at its latest fetch.
     follower_lag: AtomicI64,
+    /// Below this offset every replica has all records, as the leader last told this follower.
+    told_replicated_offset: AtomicI64,
     /// The disk refused the latest append.
     appends_fail: AtomicBool,
     /// Where the latest read failed that the log was told of.
@@ -138,6 +141,7 @@ impl Partition {
             traffic: Arc::default(),
             is_resting: AtomicBool::new(false),
             follower_lag: AtomicI64::new(0),
+            told_replicated_offset: AtomicI64::new(0),
             appends_fail: AtomicBool::new(false),
             unreadable_at: AtomicI64::new(-1),
             configuring: Mutex::default(),

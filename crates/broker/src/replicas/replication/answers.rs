@@ -118,6 +118,7 @@ fn take_one(
         high_watermark: data.high_watermark,
         log_start_offset: data.log_start_offset,
     };
+    partition.note_replicated_offset(data.klamm_replicated_offset);
     match partition.take_fetched(asked, fetched) {
         Ok(must_flush) => Ok(must_flush.then_some(Duty::Flush)),
         Err(FollowError::Outdated) => Ok(None),

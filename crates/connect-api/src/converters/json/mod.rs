@@ -136,7 +136,7 @@ impl Converter for JsonConverter {
 
     fn decode(&self, _: &str, bytes: Option<&[u8]>) -> Result<SchemaAndValue, Error> {
         let Some(bytes) = bytes else { return Ok(SchemaAndValue::null()) };
-        let mut node = Node::document(bytes)?;
+        let mut node = Node::first(bytes).map_err(node::unreadable)?;
         let mut schema = self.fixed_schema.clone();
         if self.has_envelope && schema.is_none() {
             let (Some(text), Some(payload), 2) =
@@ -144,7 +144,7 @@ impl Converter for JsonConverter {
             else {
                 return Err(Error::data(NO_ENVELOPE));
             };
-            (schema, node) = (self.read_schema(text)?, payload.open()?);
+            (schema, node) = (self.read_schema(text)?, node::open(payload)?);
         }
         Ok(SchemaAndValue { value: self.rules.value(schema.as_ref(), node)?, schema })
     }

@@ -4,7 +4,7 @@ use base64::alphabet::STANDARD;
 use base64::engine::{Engine, GeneralPurpose, GeneralPurposeConfig};
 
 use super::Rules;
-use super::node::{Node, Text};
+use super::node::{Node, Text, get, open, unexpected};
 use crate::Error;
 use crate::data::java_text::number_format;
 use crate::data::{
@@ -13,7 +13,7 @@ use crate::data::{
 
 impl Rules {
     pub(super) fn optional_schema(self, text: Text<'_>) -> Result<Option<Schema>, Error> {
-        match text.open()? {
+        match open(text)? {
             Node::Null => Ok(None),
             node => self.schema(&node).map(Some),
         }
@@ -21,34 +21,34 @@ impl Rules {
 
     fn schema(self, node: &Node<'_>) -> Result<Schema, Error> {
         let mut schema =
-            self.bare_schema(node)?.set_optional(matches!(node.get("optional")?, Node::Boolean(true)));
-        if let Node::String(name) = node.get("name")? {
+            self.bare_schema(node)?.set_optional(matches!(get(node, "optional")?, Node::Boolean(true)));
+        if let Node::String(name) = get(node, "name")? {
             schema = schema.named(name);
         }
-        if let Node::Number(digits) = node.get("version")?
+        if let Node::Number(digits) = get(node, "version")?
             && let Ok(version) = digits.parse::<i64>()
         {
             schema = schema.version(version as i32);
         }
-        if let Node::String(doc) = node.get("doc")? {
+        if let Node::String(doc) = get(node, "doc")? {
             schema = schema.doc(doc);
         }
-        for (name, text) in node.get("parameters")?.members() {
-            let Node::String(value) = text.open()? else {
+        for (name, text) in get(node, "parameters")?.members() {
+            let Node::String(value) = open(*text)? else {
                 return Err(Error::data("Schema parameters must have string values."));
             };
             schema = schema.parameter(name.as_ref(), value);
         }
         let Some(default) = node.member("default") else { return Ok(schema) };
-        let default = self.value(Some(&schema), default.open()?)?;
+        let default = self.value(Some(&schema), open(default)?)?;
         schema.try_default(default)
     }
 
     fn bare_schema(self, node: &Node<'_>) -> Result<Schema, Error> {
-        let Node::String(kind) = node.get("type")? else {
+        let Node::String(kind) = get(node, "type")? else {
             return Err(Error::data("Schema must contain 'type' field"));
         };
-        let part = |member, whole, part| match node.get(member)? {
+        let part = |member, whole, part| match get(node, member)? {
             Node::Null => Err(Error::data(format!("{whole} schema did not specify the {part} type"))),
             inner => self.schema(&inner),
         };
@@ -57,7 +57,7 @@ impl Rules {
             ("double", _) => Ok(Schema::float64()),
             ("array", _) => Ok(Schema::array(part("items", "Array", "element")?)),
             ("map", _) => Ok(Schema::map(part("keys", "Map", "key")?, part("values", "Map", "value")?)),
-            ("struct", _) => self.struct_schema(node.get("fields")?),
+            ("struct", _) => self.struct_schema(get(node, "fields")?),
             (_, None | Some(Type::Float32 | Type::Float64)) => {
                 Err(Error::data(format!("Unknown schema type: {kind}")))
             }
@@ -70,8 +70,8 @@ impl Rules {
             return Err(Error::data("Struct schema's \"fields\" argument is not an array."));
         };
         fields.into_iter().try_fold(Schema::structure(), |schema, field| {
-            let field = field.open()?;
-            let Node::String(name) = field.get("field")? else {
+            let field = open(field)?;
+            let Node::String(name) = get(&field, "field")? else {
                 return Err(Error::data("Struct schema's field name not specified properly"));
             };
             schema.try_field(&name, self.schema(&field)?)
@@ -131,49 +131,51 @@ impl Rules {
         };
         items
             .into_iter()
-            .map(|item| self.value(schema, item.open()?))
+            .map(|item| self.value(schema, open(item)?))
             .collect::<Result<_, _>>()
             .map(Value::Array)
     }
 
     fn object(self, schema: Option<&Schema>, node: Node<'_>) -> Result<Value, Error> {
         let Node::Object(members) = node else {
-            return Err(
-                node.unexpected("Maps with string fields should be encoded as JSON objects, but found")
-            );
+            return Err(unexpected(
+                &node,
+                "Maps with string fields should be encoded as JSON objects, but found",
+            ));
         };
         hash_map(
             members
                 .into_iter()
-                .map(|(name, text)| Ok((name.into_owned().into(), self.value(schema, text.open()?)?))),
+                .map(|(name, text)| Ok((name.into_owned().into(), self.value(schema, open(text)?)?))),
         )
     }
 
     fn tuples(self, schema: &Schema, node: Node<'_>) -> Result<Value, Error> {
         let Node::Array(entries) = node else {
-            return Err(node.unexpected(
+            return Err(unexpected(
+                &node,
                 "Maps with non-string fields should be encoded as JSON array of tuples, but found",
             ));
         };
-        hash_map(entries.into_iter().map(|entry| match entry.open()? {
+        hash_map(entries.into_iter().map(|entry| match open(entry)? {
             Node::Array(pair) if pair.len() == 2 => Ok((
-                self.value(schema.key_schema(), pair[0].open()?)?,
-                self.value(schema.value_schema(), pair[1].open()?)?,
+                self.value(schema.key_schema(), open(pair[0])?)?,
+                self.value(schema.value_schema(), open(pair[1])?)?,
             )),
             Node::Array(items) => Err(Error::data(format!(
                 "Found invalid map entry, expected length 2 but found :{}",
                 items.len()
             ))),
-            other => Err(other.unexpected("Found invalid map entry instead of array tuple:")),
+            other => Err(unexpected(&other, "Found invalid map entry instead of array tuple:")),
         }))
     }
 
     fn structure(self, schema: &Schema, node: &Node<'_>) -> Result<Value, Error> {
         if !matches!(node, Node::Object(_)) {
-            return Err(node.unexpected("Structs should be encoded as JSON objects, but found"));
+            return Err(unexpected(node, "Structs should be encoded as JSON objects, but found"));
         }
         let values = schema.fields().iter().map(|field| {
-            let value = self.value(Some(&field.schema), node.get(&field.name)?)?;
+            let value = self.value(Some(&field.schema), get(node, &field.name)?)?;
             validate(Some(&field.name), &field.schema, &value).map(|()| value)
         });
         Ok(Struct::from_values(schema, values.collect::<Result<_, _>>()?).into())
@@ -220,7 +222,8 @@ fn decimal(schema: &Schema, node: Node<'_>) -> Result<Decimal, Error> {
         Node::String(text) => {
             from_text(&text).map_err(|error| Error::data("Invalid bytes for Decimal field").caused_by(error))
         }
-        _ => Err(node.unexpected(
+        _ => Err(unexpected(
+            &node,
             "Invalid type for Decimal, underlying representation should be numeric or bytes but was",
         )),
     }
@@ -233,9 +236,10 @@ pub(super) fn scale(schema: &Schema) -> Result<i32, Error> {
 fn temporal(logical: &str, node: &Node<'_>) -> Result<Value, Error> {
     let digits = if let Node::Number(digits) = node { Some(*digits) } else { None };
     let wrong = |name, kind| {
-        node.unexpected(&format!(
-            "Invalid type for {name}, underlying representation should be {kind} but was"
-        ))
+        unexpected(
+            node,
+            &format!("Invalid type for {name}, underlying representation should be {kind} but was"),
+        )
     };
     let int = |name| {
         digits

@@ -64,9 +64,11 @@ impl Scenario {
                 json!(format!("{start}column: <any>{}", rest.trim_start_matches(char::is_numeric)));
         }
         // Every transform has a logger from the start, not only once its class is loaded.
+        // So Klamm may name more loggers, but only below the one that was changed.
         let changed = items(&recorded["body"]);
-        if path.starts_with("/admin/loggers/")
+        if let Some(logger) = path.strip_prefix("/admin/loggers/")
             && changed.len() > 1
+            && items(&actual["body"]).iter().all(|name| logger == "root" || text(name).starts_with(logger))
             && changed.iter().all(|it| items(&actual["body"]).contains(it))
         {
             recorded["body"] = actual["body"].clone();
@@ -87,7 +89,7 @@ impl Scenario {
         }
         hide_secrets(request, recorded);
         if self.is_standalone() {
-            adjust_standalone(path, recorded, actual);
+            adjust_standalone(path, recorded, self.has_reset_topics.get());
         }
     }
 
@@ -100,7 +102,7 @@ impl Scenario {
 }
 
 /// Kafka's standalone worker has faults that its distributed one has not.
-fn adjust_standalone(path: &str, recorded: &mut Value, actual: &Value) {
+fn adjust_standalone(path: &str, recorded: &mut Value, has_reset_topics: bool) {
     // The restart of an unknown connector ends in a NullPointerException.
     if text(&recorded["body"]["message"]).contains("\"connProps\" is null") {
         recorded["status"] = json!(404);
@@ -110,9 +112,9 @@ fn adjust_standalone(path: &str, recorded: &mut Value, actual: &Value) {
     if let Some(Value::Array(tasks)) = recorded.pointer_mut("/body/tasks") {
         tasks.retain(|task| !text(&task["trace"]).contains("\"inputMap\" is null"));
     }
-    // Used topics are never listed.
-    if path.ends_with("/topics") {
-        recorded["body"] = actual["body"].clone();
+    // Used topics are never listed. This source has written to its topic, and writes nothing after the reset.
+    if path == "/connectors/sa-1/topics" && !has_reset_topics {
+        recorded["body"] = json!({ "sa-1": { "topics": ["sa-topic"] } });
     }
 }
 

@@ -11,6 +11,7 @@ mod likeness;
 mod requests;
 mod steps;
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -34,6 +35,8 @@ struct Scenario {
     marks: BTreeMap<String, String>,
     steps: Vec<Value>,
     connector_files: Vec<PathBuf>,
+    /// Whether a request has emptied a connector's list of used topics.
+    has_reset_topics: Cell<bool>,
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -100,6 +103,7 @@ impl Scenario {
             marks: marks.map(|(mark, text)| (mark.to_owned(), text)).into(),
             steps: lines(path),
             connector_files: Vec::new(),
+            has_reset_topics: Cell::new(false),
             broker,
         }
     }

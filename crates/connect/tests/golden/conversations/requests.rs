@@ -21,6 +21,9 @@ impl Scenario {
         let is_repeated = step["until"] == true || text(&request["path"]).contains("/restart?");
         let checked = if is_repeated { eventually(check).await } else { check().await };
         checked.map_err(|difference| format!("{} {}: {difference}", request["method"], request["path"]))?;
+        if text(&request["path"]).ends_with("/topics/reset") {
+            self.has_reset_topics.set(true);
+        }
         let has_changed = request["method"] != "GET"
             && text(&request["path"]).starts_with("/connectors")
             && step["response"]["status"].as_u64() < Some(300);

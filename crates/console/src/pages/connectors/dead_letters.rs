@@ -4,8 +4,8 @@ use maud::{Markup, html};
 use serde_json::json;
 
 use super::Connector;
+use crate::address::{Fields, path};
 use crate::connect::{DEAD_LETTERS, text};
-use crate::http::{Fields, path};
 use crate::pages::browser;
 use crate::problem::Result;
 use crate::records::search;

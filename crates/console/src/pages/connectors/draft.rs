@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
+use crate::address::Fields;
 use crate::connect::{HIDDEN, Secrets, fingerprint, text};
-use crate::http::Fields;
 use crate::problem::{Problem, Result};
 
 /// Stands before a setting's name in the name of its field.

@@ -7,12 +7,13 @@ use serde_json::{Value, json};
 
 use super::draft::{CLASS, Draft, PREFIX, Settings};
 use super::fields::{Field, fields, groups};
+use crate::address::path;
 use crate::connect::{Connect, Secrets, items, text};
-use crate::http::{Visit, path};
 use crate::pages::done;
 use crate::problem::{Problem, Result};
-use crate::view::text::{cut, list, plural};
+use crate::text::{cut, list, plural};
 use crate::view::{Page, empty, form, section};
+use crate::visit::Visit;
 
 /// Without a name this is the form for a new connector, or before that the choice of its plug-in.
 pub(crate) async fn show(visit: &Visit, name: Option<&str>) -> Result<Page> {

@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use super::draft::{CLASS, Draft, PREFIX};
 use crate::connect::{HIDDEN, Secrets, items, text};
-use crate::view::text::{cut, plural};
+use crate::text::{cut, plural};
 
 const MAIN: &str = "Main settings";
 const UNDEFINED: &str = "Other settings";

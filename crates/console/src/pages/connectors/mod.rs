@@ -15,16 +15,18 @@ use reqwest::Method;
 use serde_json::Value;
 
 use super::done;
+use crate::address::path;
 use crate::connect::{Connect, Secrets, items, named_topics, text};
-use crate::http::{Visit, path};
 use crate::limits::SHOWN_BYTES_MAX;
-use crate::masks::{MASKED, Sight};
+use crate::masks::MASKED;
 use crate::problem::{Problem, Result};
+use crate::records::Sight;
+use crate::text::{cut, plural};
 use crate::view::listing::Listing;
 use crate::view::table::Column::{Long, Number, Short};
 use crate::view::table::{cells, table};
-use crate::view::text::{cut, plural};
 use crate::view::{Page, Tone, badge, empty, facts, form, link, live, section, tabs};
+use crate::visit::Visit;
 
 const TABS: [(&str, &str); 3] = [("", "Status"), ("offsets", "Offsets"), ("dead-letters", "Dead letters")];
 const ERRORS_SHOWN_MAX: usize = 5;

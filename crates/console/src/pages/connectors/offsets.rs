@@ -7,17 +7,18 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use super::Connector;
+use crate::address::path;
 use crate::cluster::list_offsets;
 use crate::connect::{fingerprint, items, text};
-use crate::http::{Visit, path};
 use crate::limits::SHOWN_BYTES_MAX;
 use crate::masks::MASKED;
 use crate::pages::{browser, done};
 use crate::problem::{Problem, Result};
+use crate::text::{count, cut, known};
 use crate::view::table::Column::{Action, Long, Number};
 use crate::view::table::{Paged, cells};
-use crate::view::text::{count, cut, known};
 use crate::view::{empty, form, link, live};
+use crate::visit::Visit;
 
 pub(super) async fn show(connector: &Connector<'_>) -> Result<Markup> {
     if !connector.is_sink() && connector.is_masked().await? {

@@ -16,15 +16,16 @@ use maud::{Markup, html};
 use serde_json::Value;
 use tokio::time::timeout;
 
+use crate::address::path;
 use crate::connect::{items, text};
-use crate::http::{Visit, path};
 use crate::limits::{CALL_TIMEOUT, REGISTRY_CALLS_MAX};
 use crate::problem::{Problem, Result};
+use crate::text::{self, UNKNOWN};
 use crate::view::listing::Listing;
 use crate::view::table::Column::{Long, Number, Short};
 use crate::view::table::Paged;
-use crate::view::text::{self, UNKNOWN};
 use crate::view::{Page, empty, form, json, link};
+use crate::visit::Visit;
 
 /// The registry as one visitor may use it.
 struct Registry(Client);

@@ -6,13 +6,14 @@ use maud::{Markup, html};
 use serde_json::{Value, json};
 
 use super::{Registry, compared, laid_out, schema, version_link};
+use crate::address::{Fields, path};
 use crate::connect::{items, text};
-use crate::http::{Fields, Visit, path};
 use crate::limits::PAGE_ROWS;
 use crate::problem::{Problem, Result};
+use crate::text::cut;
 use crate::view::diff::diff;
-use crate::view::text::cut;
 use crate::view::{Page, form, section};
+use crate::visit::Visit;
 
 const FORMATS: [(&str, &str); 3] = [("AVRO", "Avro"), ("PROTOBUF", "Protobuf"), ("JSON", "JSON Schema")];
 

@@ -6,13 +6,13 @@ use serde_json::{Value, json};
 
 use super::Registry;
 use crate::connect::text;
-use crate::http::Visit;
 use crate::pages::done;
 use crate::problem::{Problem, Result};
+use crate::text::cut;
 use crate::view::table::Column::Long;
 use crate::view::table::{cells, table};
-use crate::view::text::cut;
 use crate::view::{Page, Tone, badge, form};
+use crate::visit::Visit;
 
 const LEVELS: [(&str, &str); 7] = [
     ("BACKWARD", "A new schema reads the data of the latest one. Update consumers first."),

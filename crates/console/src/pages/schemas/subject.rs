@@ -6,17 +6,18 @@ use maud::{Markup, html};
 use serde_json::Value;
 
 use super::{Registry, compared, format_name, laid_out, schema, settings, users, version_link};
+use crate::address::path;
 use crate::connect::items;
-use crate::http::{Visit, path};
 use crate::limits::{PAGE_ROWS, SHOWN_BYTES_MAX};
 use crate::pages::done;
 use crate::problem::{Problem, Result};
+use crate::text::{cut, plural};
 use crate::view::diff::diff;
 use crate::view::table::Column::Long;
 use crate::view::table::{cells, table};
-use crate::view::text::{cut, plural};
 use crate::view::time::date_time;
 use crate::view::{Page, Tone, badge, empty, facts, form, json, section, tabs};
+use crate::visit::Visit;
 
 const TABS: [(&str, &str); 4] =
     [("", "Schema"), ("changes", "Changes"), ("users", "Used by"), ("settings", "Settings")];

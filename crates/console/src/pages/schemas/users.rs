@@ -11,13 +11,13 @@ use serde_json::Value;
 use super::subject::Subject;
 use super::version_link;
 use crate::connect::{items, named_topics, text};
-use crate::http::Visit;
 use crate::limits::{PAGE_ROWS, REGISTRY_CALLS_MAX};
 use crate::problem::Result;
+use crate::text::UNKNOWN;
 use crate::view::table::Column::{Long, Number, Short};
 use crate::view::table::{cells, table};
-use crate::view::text::UNKNOWN;
 use crate::view::{empty, link, section};
+use crate::visit::Visit;
 
 pub(super) async fn show(subject: &Subject<'_>) -> Result<Markup> {
     let (topics, sample) = (topics(subject).await?, subject.visit.cluster.sample().await);

@@ -3,15 +3,14 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use klamm_broker::{FormatOptions, InitialController, InitialControllers, format};
+use klamm_broker::{FormatOptions, InitialController, InitialControllers};
 use klamm_config::endpoint::HostPort;
 use klamm_config::load::{Loaded, Options, load};
 use klamm_config::properties;
+use klamm_node::{process, random_uuid};
 use klamm_operations::health::address;
 
-use crate::environment;
 use crate::failure::{Context, Failure};
-use crate::random_uuid::random_uuid;
 use crate::start::all_problems;
 
 const HOST: &str = "127.0.0.1";
@@ -74,13 +73,10 @@ impl Folder {
             features: Default::default(),
             ignore_formatted: true,
         };
-        let (environment, threads) = environment::start(1)?;
-        let formatted = loaded.iter().try_for_each(|loaded| {
-            let formatted = format(&environment, &loaded.node, &options).map(|_| ());
+        loaded.iter().try_for_each(|loaded| {
+            let formatted = process::format(&loaded.node, &options, &[]).map(|_| ());
             formatted.context(|| format!("cannot format node {}", loaded.node.node_id))
-        });
-        threads.stop();
-        formatted
+        })
     }
 
     fn initial_controllers(&self) -> Vec<InitialController> {

@@ -9,10 +9,12 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use klamm_config::load::{Options, load};
+use klamm_node::services::Running;
+use klamm_node::services::console::{LISTENER, OfNode};
 
 use self::folder::{Folder, Node};
 use self::processes::{Event, Processes};
-use crate::console::{self, OfNode};
+use crate::console;
 use crate::failure::Failure;
 
 const EXAMPLES: &str = "\
@@ -106,14 +108,14 @@ impl Dev {
     }
 
     /// The console runs in this process, so that it outlives any node. Nodes that set their own take its place.
-    fn start_console(&self, nodes: &[Node]) -> Option<console::Running> {
+    fn start_console(&self, nodes: &[Node]) -> Option<Running> {
         let options = |node: &Node| Options {
             file: Some(node.file.clone()),
             set: self.set.clone(),
             ..Options::default()
         };
         let loaded: Vec<_> = nodes.iter().filter_map(|node| load(&options(node)).ok()).collect();
-        if self.no_console || loaded.iter().any(|node| node.layers.text(console::LISTENER).is_some()) {
+        if self.no_console || loaded.iter().any(|node| node.layers.text(LISTENER).is_some()) {
             return None;
         }
         let console = OfNode::new(loaded.first()?, &self.console);

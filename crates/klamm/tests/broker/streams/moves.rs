@@ -196,7 +196,8 @@ async fn the_command_line_describes_and_resets_an_application() -> Outcome {
     };
     let refusal = Streams::start(wider(), config()).await.expect_err("the group has another topology");
     assert!(refusal.to_string().contains("--topology-only"), "{refusal}");
-    broker.out(&["streams", "reset", "app", "--topology-only", "--execute"]);
+    let plan = broker.out(&["streams", "reset", "app", "--topology-only", "--execute"]);
+    assert!(plan.contains("keep topic app-counts-changelog"), "{plan}");
     let streams = Streams::start(wider(), config()).await?;
     let position = stage.send("in", &[("a", "", 1)]).await?;
     let store = streams.store::<String, i64>("counts").at_least(position);

@@ -1,7 +1,5 @@
 //! A cluster whose controllers demand certificates and whose brokers demand logins.
 
-use std::net::TcpListener;
-
 use super::site::{ALICE, Node, Site};
 
 /// Node 1 is also the controller. Only alice is a super user.
@@ -38,7 +36,7 @@ fn start(site: &Site, id: i32, controller: &str, more: &str) -> Node {
 fn nodes_authenticate_each_other_and_strangers_stay_out() {
     let site = Site::new();
     site.run("cert dev other");
-    let controller = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let controller = format!("127.0.0.1:{}", klamm_peers::launcher::free_port().unwrap());
     let (first, second) = (start(&site, 1, &controller, ""), start(&site, 2, &controller, ""));
     first.wait_for(" is ready on ");
     let client = site.client(&second, ALICE);

@@ -155,7 +155,7 @@ fn a_topic_whose_creator_may_not_see_its_settings_is_audited_as_created() {
 #[test]
 fn failed_logins_and_changes_are_audited_and_counted() {
     let site = Site::new();
-    let metrics = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let metrics = std::net::SocketAddr::from(([127, 0, 0, 1], klamm_peers::launcher::free_port().unwrap()));
     let node = site.single_node("SASL_SSL", &format!("{PLAIN_USERS}\nklamm.metrics.listener={metrics}"));
     site.client(&node, &ALICE.replace("alice-", "wrong-")).assert_fails("topic list", "Invalid username");
     node.wait_for(r#"login failed user="alice" host=127.0.0.1 listener=SECURED mechanism=PLAIN reason="#);

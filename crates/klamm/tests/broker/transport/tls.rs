@@ -1,7 +1,6 @@
 //! Listeners with TLS: principals, refusals and reloads.
 
 use std::os::unix::fs::PermissionsExt;
-use std::process::Command;
 
 use super::site::Site;
 use crate::binary::Run;
@@ -94,7 +93,8 @@ fn a_key_from_a_provider_is_renewed_and_a_hangup_only_reloads() {
     node.wait_for("listener SECURED has reloaded");
     client.out("topic list");
 
-    assert!(Command::new("kill").args(["-HUP", &node.process.id().to_string()]).status().unwrap().success());
+    let pid = rustix::process::Pid::from_raw(node.process.id() as i32).unwrap();
+    rustix::process::kill_process(pid, rustix::process::Signal::HUP).unwrap();
     node.wait_for_nth("listener SECURED has reloaded", 1);
     client.out("topic list");
 }

@@ -20,11 +20,19 @@ pub struct Cleanable {
     pub cleanable_bytes: u64,
     /// A record has waited for longer than `max.compaction.lag.ms`.
     pub is_overdue: bool,
+    /// Tombstones and markers from here on stay, however old they are.
+    pub(super) replicated_offset: i64,
     /// How often the log had been cut.
     pub(super) cuts: u64,
 }
 
 impl Cleanable {
+    /// Keeps the tombstones and transaction markers from `offset` on, because another replica may lack them.
+    #[must_use]
+    pub fn replicated_below(self, offset: i64) -> Self {
+        Self { replicated_offset: offset, ..self }
+    }
+
     /// The share of what may be compacted in what would be compacted then.
     pub fn dirty_ratio(&self) -> f64 {
         match self.clean_bytes + self.cleanable_bytes {
@@ -65,6 +73,7 @@ impl Log {
             clean_bytes: bytes(&finished[..finished.len() - dirty.len()], i64::MAX),
             cleanable_bytes: bytes(dirty, first_uncleanable),
             is_overdue: self.is_overdue(dirty, now_ms)?,
+            replicated_offset: i64::MAX,
             cuts,
         })
     }

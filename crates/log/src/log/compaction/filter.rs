@@ -17,6 +17,8 @@ pub(super) struct Retention<'a> {
     pub(super) producers: BTreeMap<i64, ProducerState>,
     pub(super) high_watermark: i64,
     pub(super) delete_retention_ms: i64,
+    /// Every replica has the records below this offset.
+    pub(super) replicated_offset: i64,
     /// How often the log had been cut when the round began.
     pub(super) cuts: u64,
     pub(super) now_ms: i64,
@@ -57,7 +59,10 @@ impl Retention<'_> {
         let header = batch.header();
         let is_control = header.attributes.is_control();
         let horizon_ms = header.delete_horizon_ms();
-        let is_past = horizon_ms.is_some_and(|horizon_ms| horizon_ms <= self.now_ms);
+        // A replica that misses a tombstone keeps the deleted value, and one that misses a marker ends the
+        // transaction with the producer's next marker.
+        let is_replicated = header.next_offset() <= self.replicated_offset;
+        let is_past = is_replicated && horizon_ms.is_some_and(|horizon_ms| horizon_ms <= self.now_ms);
         let drops_all = is_obsolete && (!is_control || is_past);
         let stays_empty = self.is_last_of_producer(header) || header.next_offset() == self.high_watermark;
         if drops_all {

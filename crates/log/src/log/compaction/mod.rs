@@ -12,7 +12,7 @@
 //! - Offsets do not change, and a consumer that reads from the beginning sees the newest record of every key.
 //! - A tombstone stays for `delete.retention.ms` after the round that first met it with nothing older of its
 //!   key before it (KIP-534), so that whoever reads on meanwhile sees it; a transaction's marker likewise
-//!   after its last record is gone.
+//!   after its last record is gone. Both also stay until every replica has them.
 //! - What producers need to go on is kept: the last batch of each that is remembered stays, without records
 //!   if need be.
 //! - A stop at any moment leaves either the old segments or the new ones.
@@ -33,6 +33,7 @@ use thiserror::Error;
 pub use cleanable::Cleanable;
 
 use super::{Log, NO_GAP, floor};
+use crate::bounds::UNCLEANABLE_RETRY_MS;
 use crate::error::StorageError;
 use crate::scan::{Batches, ScanError};
 use crate::segment::Segment;
@@ -81,6 +82,16 @@ pub enum CompactionError {
     },
 }
 
+/// Something that a round of compaction could not read.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Damage {
+    /// An offset in the damaged segment.
+    offset: i64,
+    /// How often the log had been cut by then.
+    cuts: u64,
+    found_ms: i64,
+}
+
 impl Log {
     /// Up to where the log is compacted; the log start where it never was.
     pub fn compacted_to(&self) -> i64 {
@@ -96,9 +107,22 @@ impl Log {
         }
     }
 
-    /// Whether a round met something that cannot be read: every other would as well.
+    /// Whether the latest round met something that cannot be read, and that is still in the log.
     pub fn is_uncleanable(&self) -> bool {
-        self.is_uncleanable.load(Ordering::Relaxed)
+        self.present_damage().is_some()
+    }
+
+    /// Whether a round would probably fail as the latest one did. Such a log is still tried now and then, since
+    /// a read may have failed only for a while.
+    pub fn awaits_repair(&self, now_ms: i64) -> bool {
+        self.present_damage().is_some_and(|damage| now_ms.abs_diff(damage.found_ms) < UNCLEANABLE_RETRY_MS)
+    }
+
+    fn present_damage(&self) -> Option<Damage> {
+        let damage = (*self.damage.lock())?;
+        let is_deleted = damage.offset < self.segments.load()[0].base_offset();
+        let is_cut = damage.cuts != self.cuts.load(Ordering::Acquire);
+        (!is_deleted && !is_cut).then_some(damage)
     }
 
     /// Ends the round of compaction that is under way, if there is one, and makes those begin anew that were
@@ -124,8 +148,15 @@ impl Log {
             // It may have read what was being cut.
             return Err(CompactionError::Interrupted);
         }
-        if let Err(CompactionError::Scan { .. } | CompactionError::Record { .. }) = &result {
-            self.is_uncleanable.store(true, Ordering::Relaxed);
+        match &result {
+            Ok(_) => *self.damage.lock() = None,
+            Err(
+                CompactionError::Scan { base_offset: offset, .. } | CompactionError::Record { offset, .. },
+            ) => {
+                *self.damage.lock() =
+                    Some(Damage { offset: *offset, cuts: cleanable.cuts, found_ms: now_ms });
+            }
+            Err(CompactionError::Interrupted | CompactionError::Storage(_)) => {}
         }
         result
     }
@@ -149,6 +180,7 @@ impl Log {
                 .collect(),
             high_watermark: self.high_watermark(),
             delete_retention_ms: self.config().delete_retention_ms,
+            replicated_offset: cleanable.replicated_offset,
             cuts: cleanable.cuts,
             now_ms,
         };

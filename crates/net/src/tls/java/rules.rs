@@ -10,12 +10,12 @@ use x509_cert::der::asn1::{AnyRef, ObjectIdentifier};
 use super::name_constraints::{self, NAME_CONSTRAINTS, NameConstraints};
 use super::policies::{INHIBIT_ANY_POLICY, POLICIES, POLICY_CONSTRAINTS, POLICY_MAPPINGS, Policies};
 use super::revocation::Revocations;
-use crate::tls::error::refusal;
 use crate::tls::x509::asn1;
 use crate::tls::x509::certificate::{
     ALTERNATIVE_NAMES, AUTHORITY_KEY_ID, BASIC_CONSTRAINTS, Certificate, EXTENDED_KEY_USAGE, KEY_USAGE,
     SUBJECT_KEY_ID,
 };
+use crate::tls_failure::refusal;
 
 /// The extensions that may be critical.
 const UNDERSTOOD: [&str; 9] = [

@@ -10,8 +10,8 @@ use rustls::CertificateError;
 
 use super::revocation::Revocations;
 use super::rules::{blame, check_rules, is_authority};
-use crate::tls::error::refusal;
 use crate::tls::x509::certificate::{Certificate, date};
+use crate::tls_failure::refusal;
 
 const INTERMEDIATES_MAX: usize = 6;
 const STEPS_MAX: usize = 100;

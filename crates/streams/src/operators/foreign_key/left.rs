@@ -1,11 +1,11 @@
 //! The left table's part: sending subscriptions, and joining what comes back.
 
-use std::marker::PhantomData;
 use std::sync::Arc;
 
 use super::super::table_join::TableJoinFn;
-use super::super::view::{Getter, TableView};
+use super::super::view::Getter;
 use super::murmur3::hash128;
+use super::origin::Origin;
 use super::wrappers::{Hash, Instruction, Response, Subscription};
 use crate::error::{OperatorError, ProcessResult, SerdeError};
 use crate::operators::Switch;
@@ -24,6 +24,18 @@ pub(crate) struct Subscribe<K, V, F> {
     pub versioned_semantics: Switch,
 }
 
+impl<K, V, F> Clone for Subscribe<K, V, F> {
+    fn clone(&self) -> Self {
+        Self {
+            extract: self.extract.clone(),
+            foreign_key: self.foreign_key.clone(),
+            value: self.value.clone(),
+            is_left: self.is_left,
+            versioned_semantics: self.versioned_semantics.clone(),
+        }
+    }
+}
+
 impl<K: Clone + 'static, V: 'static, F: 'static> Subscribe<K, V, F> {
     fn send(
         &self,
@@ -35,6 +47,14 @@ impl<K: Clone + 'static, V: 'static, F: 'static> Subscribe<K, V, F> {
         let partition = Some(context.graph.source.borrow().partition);
         let subscription = Subscription { hash: *hash, instruction, key: key.clone(), partition };
         context.forward(flow.with_key(foreign_key).with_value(Some(&subscription)))
+    }
+
+    fn foreign_key(&self, key: &K, value: Option<&V>) -> ProcessResult<Option<F>> {
+        Ok(value.map(|value| (self.extract)(key, value)).transpose()?.flatten())
+    }
+
+    fn hash(&self, value: Option<&V>) -> Result<Hash, SerdeError> {
+        value.map(|value| Ok(hash128(&to_bytes(&*self.value, value)?))).transpose()
     }
 
     fn is_same(&self, old: &F, new: Option<&F>) -> Result<bool, SerdeError> {
@@ -54,13 +74,9 @@ impl<K: Clone + 'static, V: 'static, F: 'static> Node for Subscribe<K, V, F> {
         let Some(key) = flow.key::<K>() else {
             return Err(OperatorError::NullKey(context.node_name().to_owned()).into());
         };
-        let extract = |value: Option<&V>| {
-            let foreign_key = value.map(|value| (self.extract)(key, value)).transpose()?;
-            ProcessResult::Ok(foreign_key.flatten())
-        };
         let value = flow.value::<V>();
-        let (old, new) = (extract(flow.old())?, extract(value)?);
-        let hash = value.map(|value| to_bytes(&*self.value, value)).transpose()?.map(|value| hash128(&value));
+        let (old, new) = (self.foreign_key(key, flow.old())?, self.foreign_key(key, value)?);
+        let hash = self.hash(value)?;
         let row = (key, &hash);
         let quietly = Instruction::DeleteQuietly;
         if self.is_left {
@@ -89,27 +105,16 @@ impl<K: Clone + 'static, V: 'static, F: 'static> Node for Subscribe<K, V, F> {
     }
 }
 
-/// Joins a right value with the left row, if that is still the one that asked.
-pub(crate) struct Respond<K, V, U, R> {
-    table: Box<dyn Getter<K, V>>,
-    value: SharedSerde<V>,
-    join: TableJoinFn<V, U, R>,
-    is_left: bool,
-    takes: PhantomData<fn(U) -> R>,
+/// Joins a right value with the left row, if that still refers to it.
+pub(crate) struct Respond<K, V, F, U, R> {
+    pub table: Box<dyn Getter<K, V>>,
+    pub join: TableJoinFn<V, U, R>,
+    /// The operator that sends this task's subscriptions, and its name.
+    pub subscribe: Subscribe<K, V, F>,
+    pub subscribe_name: String,
 }
 
-impl<K: 'static, V: 'static, U: 'static, R: 'static> Respond<K, V, U, R> {
-    pub(crate) fn new(
-        table: &dyn TableView<K, V>,
-        value: SharedSerde<V>,
-        join: TableJoinFn<V, U, R>,
-        is_left: bool,
-    ) -> Self {
-        Self { table: table.getter(), value, join, is_left, takes: PhantomData }
-    }
-}
-
-impl<K: 'static, V: 'static, U: 'static, R: 'static> Node for Respond<K, V, U, R> {
+impl<K: Clone + 'static, V: 'static, F: 'static, U: 'static, R: 'static> Node for Respond<K, V, F, U, R> {
     fn init(&mut self, context: &Context<'_>) -> ProcessResult {
         self.table.open(context)
     }
@@ -118,13 +123,24 @@ impl<K: 'static, V: 'static, U: 'static, R: 'static> Node for Respond<K, V, U, R
         let (Some(key), Some(response)) = (flow.key::<K>(), flow.value::<Response<U>>()) else {
             return Ok(());
         };
-        let current = self.table.get(context, key)?.map(|(value, _)| value);
-        let bytes = current.as_ref().map(|value| to_bytes(&*self.value, value)).transpose()?;
-        if bytes.map(|bytes| hash128(&bytes)) != response.hash {
-            context.drop_record("the left row has changed since it asked");
-            return Ok(());
+        let (origin, headers) = Origin::split_off(flow.headers);
+        let flow = Flow { headers: &headers, ..flow };
+        let current = self.table.get_forwarded(context, key)?.value.map(|(value, _)| value);
+        let hash = self.subscribe.hash(current.as_ref())?;
+        if hash != response.hash {
+            let foreign_key = self.subscribe.foreign_key(key, current.as_ref())?;
+            if origin != Some(Origin::of(&self.subscribe.foreign_key, foreign_key.as_ref())?) {
+                context.skip_superseded();
+                if origin == Some(Origin::NoForeignKey) && !self.subscribe.is_left {
+                    // This response was to delete the joined row. The row's new subscription is answered
+                    // only if it has a match, so it asks again.
+                    let request = (foreign_key.as_ref(), Instruction::AnswerAlways);
+                    self.subscribe.send(&context.of(&self.subscribe_name)?, flow, (key, &hash), request)?;
+                }
+                return Ok(());
+            }
         }
-        let is_deleted = response.value.is_none() && !(self.is_left && current.is_some());
+        let is_deleted = response.value.is_none() && !(self.subscribe.is_left && current.is_some());
         let joined = if is_deleted { None } else { (self.join)(current.as_ref(), response.value.as_ref())? };
         context.forward(flow.with_value(joined.as_ref()))
     }

@@ -5,6 +5,7 @@
 use std::marker::PhantomData;
 
 use super::super::view::Getter;
+use super::origin::Origin;
 use super::wrappers::{Instruction, Response, Subscription};
 use crate::error::{ProcessResult, SerdeError};
 use crate::operators::Switch;
@@ -55,6 +56,7 @@ impl<K: 'static, F: 'static> Node for Receive<K, F> {
 /// Answers a subscription with the right table's value.
 pub(crate) struct Answer<K, F, U> {
     pub table: Box<dyn Getter<F, U>>,
+    pub foreign_key: SharedSerde<F>,
     pub takes: PhantomData<fn(K)>,
 }
 
@@ -67,7 +69,8 @@ impl<K: 'static, F: 'static, U: 'static> Node for Answer<K, F, U> {
         let Some(subscription) = flow.value::<Subscription<K>>() else {
             return Ok(());
         };
-        let found = flow.key::<F>().map(|key| self.table.get(context, key)).transpose()?.flatten();
+        let found = flow.key::<F>().map(|key| self.table.get_forwarded(context, key)).transpose()?;
+        let found = found.and_then(|row| row.value);
         let timestamp =
             found.as_ref().map_or(flow.timestamp, |(_, timestamp)| flow.timestamp.max(*timestamp));
         let value = match subscription.instruction {
@@ -77,6 +80,9 @@ impl<K: 'static, F: 'static, U: 'static> Node for Answer<K, F, U> {
             Instruction::AnswerAlways | Instruction::AnswerIfFound => found.map(|(value, _)| value),
         };
         let response = Response { hash: subscription.hash, value, partition: subscription.partition };
+        let subscribed = flow.key::<F>().filter(|_| !subscription.instruction.deletes());
+        let headers = Origin::of(&self.foreign_key, subscribed)?.added_to(flow.headers);
+        let flow = Flow { headers: &headers, ..flow };
         context.forward(flow.at(timestamp).with_key(Some(&subscription.key)).with_value(Some(&response)))
     }
 }
@@ -102,6 +108,8 @@ impl<K: 'static, F: 'static, U: Clone + 'static> Node for Announce<K, F, U> {
         let fits = |kind| matches!(kind, StoreKind::KeyValue { .. });
         let store = Handle::open(*context, &self.store, "subscription store", fits)?;
         let store = KeyValueStore::<Vec<u8>, Subscription<K>>(store);
+        let headers = Origin::of(&self.foreign_key, Some(foreign_key))?.added_to(flow.headers);
+        let flow = Flow { headers: &headers, ..flow };
         for entry in store.prefix_scan(&prefix(&self.foreign_key, foreign_key)?) {
             let (_, subscription) = entry?;
             let Subscription { hash, partition, key, .. } = subscription;

@@ -42,7 +42,7 @@ impl StreamThread {
     pub(super) fn keep_only(&mut self, kept: &BTreeMap<TaskId, Role>) -> Result<(), StreamsError> {
         for (task, active) in self.active.extract_if(.., |task, _| kept.get(task) != Some(&Role::Active)) {
             self.totals.tasks_closed += 1;
-            self.restorer.keep(task, active.close(&self.consumer));
+            self.restorer.keep(task, self.application.call_out(|| active.close(&self.consumer)));
         }
         self.suspend_followers(|task, role| kept.get(&task) != Some(&role));
         let mut gone = self.restorer.followers.extract_if(.., |task, _| !kept.contains_key(task));
@@ -162,7 +162,8 @@ impl StreamThread {
         let Application { topology, config, .. } = &*self.application;
         let mut graph = TaskGraph::new(id, config, &stores.slots, &self.globals.stores, self.now_ms());
         graph.partition_counts = Some(lookup.counts.clone());
-        let mut active = Active::new(topology.make_task(&self.plan.part(id).members, graph)?, stores);
+        let task = self.application.call_out(|| topology.make_task(&self.plan.part(id).members, graph))?;
+        let mut active = Active::new(task, stores);
         for partition in lookup.plan.inputs(id, &lookup.counts) {
             let committed = lookup.committed.get(&partition);
             match committed {

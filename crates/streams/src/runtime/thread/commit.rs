@@ -51,7 +51,7 @@ impl StreamThread {
             self.save_largest_stores(share / 2)?;
         }
         for (task, active) in self.active.extract_if(.., |_, active| active.has_new_inputs) {
-            self.restorer.keep(task, active.close(&self.consumer));
+            self.restorer.keep(task, self.application.call_out(|| active.close(&self.consumer)));
         }
         if self.last.housekeeping.elapsed() >= HOUSEKEEPING_INTERVAL.min(config.cleanup_delay) {
             self.keep_house()?;
@@ -64,7 +64,8 @@ impl StreamThread {
 
     async fn commit(&mut self) -> Result<(), StreamsError> {
         let began = Instant::now();
-        self.active.values_mut().try_for_each(|active| active.task.prepare_commit())?;
+        let mut tasks = self.active.values_mut();
+        self.application.call_out(|| tasks.try_for_each(|active| active.task.prepare_commit()))?;
         // A processor may have ignored a read that failed, and gone on with a wrong state.
         self.damage().map_or(Ok(()), Err)?;
         self.sender.flush(&mut self.active).await?;
@@ -94,7 +95,7 @@ impl StreamThread {
             self.totals.committing += began.elapsed();
         }
         self.last.commit = Instant::now();
-        self.after_commit.take().into_iter().for_each(|question| question(self));
+        self.after_commit.take().into_iter().for_each(|question| self.take_question(question));
         Ok(())
     }
 
@@ -175,7 +176,9 @@ impl StreamThread {
 
     fn drop_active_tasks(&mut self) {
         self.totals.tasks_closed += self.active.len() as u64;
-        std::mem::take(&mut self.active).into_values().for_each(|active| drop(active.close(&self.consumer)));
+        for active in std::mem::take(&mut self.active).into_values() {
+            drop(self.application.call_out(|| active.close(&self.consumer)));
+        }
         // Another member may have run the restoring tasks since they were looked up.
         self.suspend_followers(|_, role| role == Role::Active);
         self.publish();

@@ -8,10 +8,10 @@ use klamm_client::{
     StreamsProfile, StreamsStatus, StreamsTask, Uuid,
 };
 use tokio::runtime::Handle;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::StreamThread;
-use crate::limits::MISSING_TOPIC_PATIENCE;
+use crate::limits::{FAREWELL_PATIENCE, MISSING_TOPIC_PATIENCE};
 use crate::runtime::StreamsError;
 use crate::runtime::application::Application;
 use crate::runtime::plan::Plan;
@@ -88,10 +88,42 @@ impl StreamThread {
                 StreamsNews::Endpoints(endpoints) => {
                     self.application.change(|board| board.endpoints = endpoints)
                 }
-                StreamsNews::Refused(error) => return Err(StreamsError::Join(error)),
+                StreamsNews::Refused(error) => return Err(StreamsError::Join(self.explain(error).await)),
             }
         }
         self.check_obstacle()
+    }
+
+    /// Adds to the refusal of a changed topology which stores the advised reset would abandon.
+    async fn explain(&self, mut error: AdminError) -> AdminError {
+        let AdminError::Refused { refusal, .. } = &mut error else { return error };
+        if refusal.code != ErrorCode::INVALID_REQUEST {
+            return error;
+        }
+        let (admin, group) = (self.consumer.admin(), &self.application.config.application_id);
+        let remark = match timeout(FAREWELL_PATIENCE, admin.describe_streams_application(group)).await {
+            Ok(Ok(known)) => {
+                let kept = || self.plan.0.values().flat_map(|part| &part.topics.changelogs);
+                let changelogs = known.subtopologies.iter().flat_map(|part| &part.changelogs);
+                let abandoned = changelogs.filter(|topic| kept().all(|kept| kept.name != topic.name));
+                let abandoned: Vec<_> = abandoned.map(|topic| topic.name.as_str()).collect();
+                if abandoned.is_empty() {
+                    return error;
+                }
+                format!(
+                    "This topology has no store for {}, so a reset abandons that state. An unnamed store gets \
+                     another number when operators are added before it; give it its former name to keep it",
+                    abandoned.join(", ")
+                )
+            }
+            _ => "A reset abandons the state of every store that this topology has renamed or removed"
+                .to_owned(),
+        };
+        refusal.message = Some(match refusal.message.take() {
+            Some(reason) => format!("{}. {remark}", reason.trim_end_matches('.')),
+            None => remark,
+        });
+        error
     }
 
     fn join(&self) -> Result<StreamsMember, StreamsError> {

@@ -85,7 +85,7 @@ impl Life<'_> {
     async fn turn(&mut self, thread: &mut StreamThread) -> Result<(), StreamsError> {
         let is_busy = thread.round().await?;
         for _ in 0..self.questions.len() {
-            self.questions.try_recv().into_iter().for_each(|question| question(thread));
+            self.questions.try_recv().into_iter().for_each(|question| thread.take_question(question));
         }
         if is_busy {
             // The clients' own tasks run on this thread, too.
@@ -96,7 +96,7 @@ impl Life<'_> {
             biased;
             _ = self.stopping.wait() => {}
             result = thread.wait() => result?,
-            Some(question) = self.questions.recv() => question(thread),
+            Some(question) = self.questions.recv() => thread.take_question(question),
         }
         Ok(())
     }

@@ -127,7 +127,8 @@ impl StreamThread {
 
     /// Does one round of work. Returns whether more is waiting.
     async fn round(&mut self) -> Result<bool, StreamsError> {
-        self.globals.update(self.now_ms())?;
+        let now_ms = self.now_ms();
+        self.application.call_out(|| self.globals.update(now_ms))?;
         self.hear_group().await?;
         self.sender.initialize().await?;
         self.look_up()?;
@@ -143,6 +144,11 @@ impl StreamThread {
         self.commit_if_due().await?;
         self.publish();
         Ok(has_restored || has_processed)
+    }
+
+    /// Answers an interactive query.
+    fn take_question(&self, question: Question) {
+        self.application.call_out(|| question(self));
     }
 
     fn now_ms(&self) -> i64 {
@@ -173,7 +179,7 @@ impl StreamThread {
         let before = self.totals.processed;
         for active in self.active.values_mut().filter(|active| active.is_positioned()) {
             if !is_paused {
-                let count = active.process(now_ms)?;
+                let count = self.application.call_out(|| active.process(now_ms))?;
                 self.totals.processed += count as u64;
                 self.totals.punctuated += active.task.graph.punctuated.take();
             }
@@ -195,7 +201,7 @@ impl StreamThread {
         while self.active.values().map(Active::cached_bytes).sum::<usize>() > share
             && let Some(largest) = self.active.values_mut().max_by_key(|active| active.cached_bytes())
         {
-            largest.task.flush_caches()?;
+            self.application.call_out(|| largest.task.flush_caches())?;
             self.sender.send(largest).await?;
         }
         Ok(())
@@ -213,7 +219,7 @@ impl StreamThread {
             }
             Ok(_) => {}
             Err(ConsumeError::NoOffset { partition }) => {
-                tracing::warn!(%partition, "the position is out of range; applying the offset reset policy");
+                tracing::warn!(%partition, "the position is out of range, or the topic was created again; applying the offset reset policy");
                 self.consumer.seek(&partition, self.reset(&partition)?)?;
             }
             Err(error) => return Err(error.into()),
@@ -246,7 +252,10 @@ impl StreamThread {
                 std::iter::from_fn(|| self.consumer.try_next().map(|event| self.receive(event))).collect()
             }
             event = self.restorer.consumer.next() => self.restorer.handle(event),
-            event = self.globals.next() => self.globals.handle(event, self.now_ms()),
+            event = self.globals.next() => {
+                let now_ms = self.now_ms();
+                self.application.call_out(|| self.globals.handle(event, now_ms))
+            }
             () = tokio::time::sleep(pause) => Ok(()),
         }
     }

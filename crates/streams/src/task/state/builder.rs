@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::{StoreEngine, ValueFormat};
 use crate::config::StreamsConfig;
-use crate::serde::{HasSerde, SharedSerde};
+use crate::serde::{CheckedKeys, HasSerde, SharedSerde};
 use crate::windows::millis;
 
 /// What a window store keeps.
@@ -59,6 +59,12 @@ pub struct StoreBuilder {
     pub(crate) value_serde: Arc<dyn Any + Send + Sync>,
 }
 
+/// Returns a `SharedSerde<K>` that refuses keys without stable bytes.
+fn checked<K: 'static>(serde: SharedSerde<K>, store: &str) -> Arc<dyn Any + Send + Sync> {
+    let checked: SharedSerde<K> = Arc::new(CheckedKeys::new(serde, store));
+    Arc::new(checked)
+}
+
 impl StoreBuilder {
     pub(crate) fn new<K: 'static, V: 'static>(
         name: impl Into<String>,
@@ -67,8 +73,10 @@ impl StoreBuilder {
         key_serde: SharedSerde<K>,
         value_serde: SharedSerde<V>,
     ) -> Self {
+        let name = name.into();
         Self {
-            name: name.into(),
+            key_serde: checked(key_serde, &name),
+            name,
             kind,
             values,
             in_memory: false,
@@ -78,7 +86,6 @@ impl StoreBuilder {
             is_of_dsl: false,
             emits_closed: false,
             topic_settings: BTreeMap::new(),
-            key_serde: Arc::new(key_serde),
             value_serde: Arc::new(value_serde),
         }
     }
@@ -143,7 +150,7 @@ impl StoreBuilder {
 
     /// Uses these serdes instead of the types' own.
     pub fn serdes<K: 'static, V: 'static>(self, key: SharedSerde<K>, value: SharedSerde<V>) -> Self {
-        Self { key_serde: Arc::new(key), value_serde: Arc::new(value), ..self }
+        Self { key_serde: checked(key, &self.name), value_serde: Arc::new(value), ..self }
     }
 
     /// Lets a window hold several values of a key.

@@ -59,6 +59,10 @@ impl HeldBack {
         self.changes.get_index_of(key)
     }
 
+    pub(crate) fn get(&self, key: &[u8]) -> Option<&Change> {
+        self.changes.get(key)
+    }
+
     /// Notes the row that a key had before its first change. Returns the index for [`HeldBack::update`].
     pub(crate) fn insert(&mut self, key: &[u8], old: Option<Blob>) -> usize {
         let change = Change { old, ..Change::default() };

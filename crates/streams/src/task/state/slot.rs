@@ -82,6 +82,13 @@ impl Recent {
     }
 }
 
+/// Which row a read gives of a key whose change is held back.
+#[derive(Clone, Copy)]
+enum RowVersion {
+    Newest,
+    Forwarded { was_behind: bool },
+}
+
 /// One store of one task.
 pub(crate) struct StoreSlot {
     pub spec: Arc<StoreBuilder>,
@@ -91,6 +98,7 @@ pub(crate) struct StoreSlot {
     pub restored_from: Option<Arc<str>>,
     pub contents: RefCell<Contents>,
     held_back: RefCell<HeldBack>,
+    version: Cell<RowVersion>,
     /// Changes may weigh so much before they are let go; 0: nothing is held back.
     cache_size_max: usize,
     /// Whether deletes in the changelog have the headers of the record that caused them.
@@ -139,6 +147,7 @@ impl StoreSlot {
             changelog,
             contents: RefCell::new(contents),
             held_back: RefCell::default(),
+            version: Cell::new(RowVersion::Newest),
             listener: RefCell::default(),
             sequence: Cell::new(0),
             offset: Cell::new(0),
@@ -162,6 +171,16 @@ impl StoreSlot {
     /// Whether changes are held back, and so reach the operators below later.
     pub(crate) fn holds_back(&self) -> bool {
         self.cache_size_max > 0
+    }
+
+    /// Makes [`StoreSlot::read`] give the rows that were last forwarded, until [`StoreSlot::read_newest`].
+    pub(crate) fn read_forwarded(&self) {
+        self.version.set(RowVersion::Forwarded { was_behind: false });
+    }
+
+    /// Returns whether a read has left out a held-back change since [`StoreSlot::read_forwarded`].
+    pub(crate) fn read_newest(&self) -> bool {
+        matches!(self.version.replace(RowVersion::Newest), RowVersion::Forwarded { was_behind: true })
     }
 
     /// Returns the latest start of a window, or end of a session, that was ever stored.
@@ -202,6 +221,14 @@ impl StoreSlot {
     /// Calls `read` with the key's row if there is one.
     pub(crate) fn read(&self, key: &[u8], read: &mut dyn FnMut(&[u8])) -> Result<(), OperatorError> {
         self.gets.update(|count| count + 1);
+        if matches!(self.version.get(), RowVersion::Forwarded { .. })
+            && self.listener.borrow().is_some()
+            && let Some(change) = self.held_back.borrow().get(key)
+        {
+            self.version.set(RowVersion::Forwarded { was_behind: true });
+            change.old.as_deref().into_iter().for_each(read);
+            return Ok(());
+        }
         let result = match &mut *self.contents.borrow_mut() {
             Contents::Rows(table, recent) => table.get(key, &mut |row| {
                 if let Some(recent) = recent {

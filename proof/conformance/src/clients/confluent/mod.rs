@@ -1,8 +1,8 @@
 //! confluent-kafka from Python: a librdkafka of today.
 
 use super::python;
-use crate::check::{Check, Needs, Verdict};
-use crate::stage::Stage;
+use crate::stage::{Check, Needs, Stage};
+use crate::verdict::Verdict;
 
 pub(crate) const CHECKS: &[Check] = &[
     check("codec-none", |stage| round_trip(stage, "none", false)),

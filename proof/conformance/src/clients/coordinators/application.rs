@@ -7,10 +7,10 @@ use std::process::Stdio;
 
 use klamm_peers::launcher::Process;
 
-use crate::check::{Fault, Verdict};
 use crate::clients::mixed::wait_until;
 use crate::nodes::tail;
 use crate::stage::Stage;
+use crate::verdict::{Fault, Verdict};
 
 /// The process, and the files that take its output.
 pub(super) struct Application {

@@ -9,9 +9,9 @@ use serde_json::json;
 
 use super::application::Application;
 use super::{create, numbers, only_in_full, start, wait_for_tool, wait_until};
-use crate::check::Verdict;
 use crate::nodes::free_ports;
 use crate::stage::Stage;
+use crate::verdict::Verdict;
 
 const LINES: usize = 5_000;
 const WORKER: &str = "org.apache.kafka.connect.cli.ConnectDistributed";

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use super::application::Application;
 use super::{create, numbers, only_in_full, start, wait_until_in_sync};
-use crate::check::{Verdict, expect};
 use crate::stage::{Stage, full_class};
+use crate::verdict::{Verdict, expect};
 
 const NODES: usize = 3;
 const TOPICS: [&str; 3] = ["input", "middle", "output"];

@@ -3,9 +3,9 @@
 
 use super::application::Application;
 use super::{QUICK, create, only_in_full, software, wait_for_tool, wait_until_in_sync};
-use crate::check::Verdict;
 use crate::nodes::{Cluster, NodeFolder, Software, Voters};
 use crate::stage::Stage;
+use crate::verdict::Verdict;
 
 /// Node 1 is Kafka's controller and a broker. It is never killed, and never coordinates.
 const KAFKAS: usize = 2;

@@ -2,9 +2,9 @@
 
 use super::mixed::{look, wait_until};
 use super::python;
-use crate::check::{Check, Fault, Needs, Verdict};
 use crate::nodes::{Cluster, Software, Voters};
-use crate::stage::Stage;
+use crate::stage::{Check, Needs, Stage};
+use crate::verdict::{Fault, Verdict};
 
 mod application;
 mod connect;

@@ -2,9 +2,9 @@
 
 use std::ops::Range;
 
-use crate::check::Verdict;
 use crate::clients::python;
 use crate::stage::Stage;
+use crate::verdict::Verdict;
 
 /// Produces each number once.
 pub(super) fn produce(stage: &Stage<'_>, bootstrap: &str, topic: &str, numbers: Range<usize>) -> Verdict {

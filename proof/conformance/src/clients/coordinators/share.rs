@@ -6,8 +6,8 @@ use serde_json::Value;
 
 use super::application::Application;
 use super::{create, numbers, only_in_full, start, wait_for_tool, wait_until_in_sync};
-use crate::check::{Verdict, expect_equal, expect_none, rows};
 use crate::stage::{Stage, full_class};
+use crate::verdict::{Verdict, expect_equal, expect_none, rows};
 
 const TOOL: &str = "consumer.group.ShareGroupCommand";
 const NODES: usize = 3;

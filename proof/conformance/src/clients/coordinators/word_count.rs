@@ -2,8 +2,8 @@
 
 use super::application::Application;
 use super::{create, numbers, only_in_full, start, wait_for_tool};
-use crate::check::Verdict;
 use crate::stage::Stage;
+use crate::verdict::Verdict;
 
 const KILLS: usize = 2;
 const LINES_PER_START: usize = 3_000;

@@ -7,9 +7,9 @@ use std::fs;
 use std::process::Command;
 
 use super::python;
-use crate::check::{Check, Fault, Needs, Verdict, expect};
 use crate::peers::{Engine, QUICK_JVM};
-use crate::stage::Stage;
+use crate::stage::{Check, Needs, Stage};
+use crate::verdict::{Fault, Verdict, expect};
 
 pub(crate) const CHECKS: &[Check] = &[
     Check::new("flink", "exactly-once", Needs::Broker, |stage| FLINK.run(stage)),

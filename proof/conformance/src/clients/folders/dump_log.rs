@@ -4,9 +4,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::{End, append, own, serve, write};
-use crate::check::{Verdict, expect, expect_none};
 use crate::nodes::NodeFolder;
 use crate::stage::Stage;
+use crate::verdict::{Verdict, expect, expect_none};
 
 /// What the tool prints about files that are not as they should be.
 const COMPLAINTS: &[&str] = &[

@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 use super::python;
-use crate::check::{Check, Fault, Needs, Verdict, expect};
 use crate::nodes::{self, Node, NodeFolder, Software};
-use crate::stage::Stage;
+use crate::stage::{Check, Needs, Stage};
+use crate::verdict::{Fault, Verdict, expect};
 
 mod difference;
 mod dump_log;

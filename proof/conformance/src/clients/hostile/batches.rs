@@ -13,8 +13,8 @@ use super::golden;
 use super::mutation::Mutator;
 use super::siege::{Siege, in_parallel};
 use super::wire::{Answer, Connection};
-use crate::check::{Fault, Verdict, expect, rows};
 use crate::stage::Stage;
+use crate::verdict::{Fault, Verdict, expect, rows};
 
 const ATTACKERS: usize = 4;
 const PATIENCE: Duration = Duration::from_secs(30);

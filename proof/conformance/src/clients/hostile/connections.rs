@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use super::messages;
 use super::siege::{QUESTION, Siege};
 use super::wire::{Answer, Connection};
-use crate::check::{Verdict, expect};
 use crate::stage::Stage;
+use crate::verdict::{Verdict, expect};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 

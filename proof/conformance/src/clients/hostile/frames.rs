@@ -9,8 +9,8 @@ use super::messages::{answers, api, is_malformed};
 use super::mutation::Mutator;
 use super::siege::{Siege, in_parallel};
 use super::wire::{Answer, Connection, with_size};
-use crate::check::{Verdict, expect};
 use crate::stage::Stage;
+use crate::verdict::{Verdict, expect};
 
 const ATTACKERS: usize = 8;
 /// A request may rightly wait for more to come; nobody waits with it.

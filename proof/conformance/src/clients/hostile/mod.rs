@@ -2,8 +2,8 @@
 //! hold on to what they have, with normal clients beside them, whose answers are checked, and an eye on the
 //! broker's memory.
 
-use crate::check::{Check, Needs, Verdict};
-use crate::stage::Stage;
+use crate::stage::{Check, Needs, Stage};
+use crate::verdict::Verdict;
 
 mod batches;
 mod connections;

@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 use super::memory::MemoryWatch;
 use super::messages;
 use super::wire::{Answer, Connection};
-use crate::check::{Fault, Verdict, expect};
 use crate::clients::numbered::{Numbered, Producer};
 use crate::nodes::{self, Node, NodeFolder, Software};
 use crate::stage::Stage;
+use crate::verdict::{Fault, Verdict, expect};
 
 /// ApiVersions, version 4, of a client named `beside`.
 pub(super) const QUESTION: &[u8] = b"\x00\x12\x00\x04\x00\x00\x00\x07\x00\x06beside\x00\x07beside\x041.0\x00";

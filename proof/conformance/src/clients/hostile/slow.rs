@@ -10,8 +10,8 @@ use klamm_protocol::{ApiKey, Encode, Writer, header};
 use super::messages;
 use super::siege::{QUESTION, Siege};
 use super::wire::{Answer, Connection, with_size};
-use crate::check::{Fault, Verdict, expect};
 use crate::stage::Stage;
+use crate::verdict::{Fault, Verdict, expect};
 
 /// Settings of the node: silent connections are closed soon.
 const IDLE: (&str, &str) = ("connections.max.idle.ms", "8000");

@@ -3,9 +3,9 @@
 use serde_json::Value;
 
 use super::{check, create, produce};
-use crate::check::{Check, Fault, Verdict, expect, expect_all, expect_equal, rows};
 use crate::program::End;
-use crate::stage::Stage;
+use crate::stage::{Check, Stage};
+use crate::verdict::{Fault, Verdict, expect, expect_all, expect_equal, rows};
 
 pub(super) const CHECKS: &[Check] = &[
     check("broker-api-versions", broker_api_versions),

@@ -3,9 +3,9 @@
 use std::time::{Duration, Instant};
 
 use super::{check, create};
-use crate::check::{Check, Verdict, expect, expect_all, expect_none};
 use crate::program::End;
-use crate::stage::Stage;
+use crate::stage::{Check, Stage};
+use crate::verdict::{Verdict, expect, expect_all, expect_none};
 
 /// For a broker to take up a setting of its own.
 const EFFECT_TIME_MAX: Duration = Duration::from_secs(10);

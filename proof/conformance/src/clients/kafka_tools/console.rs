@@ -1,8 +1,8 @@
 //! Records in and out: ConsoleProducer and ConsoleConsumer.
 
 use super::{check, console_consumer, console_producer, create, produce};
-use crate::check::{Check, Verdict, expect, expect_equal};
-use crate::stage::Stage;
+use crate::stage::{Check, Stage};
+use crate::verdict::{Verdict, expect, expect_equal};
 
 pub(super) const CHECKS: &[Check] = &[
     check("console-records", records),

@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 use klamm_peers::launcher::Process;
 
 use super::{check, console_consumer, create, produce};
-use crate::check::{Check, Fault, Verdict, expect, expect_all, expect_equal, expect_none, rows};
 use crate::program::End;
-use crate::stage::{Stage, full_class};
+use crate::stage::{Check, Stage, full_class};
+use crate::verdict::{Fault, Verdict, expect, expect_all, expect_equal, expect_none, rows};
 
 pub(super) const CHECKS: &[Check] = &[
     check("groups-list", list),

@@ -1,7 +1,7 @@
 //! Apache Kafka's own command-line tools, with a check of what each prints.
 
-use crate::check::{Check, Needs, Verdict};
-use crate::stage::Stage;
+use crate::stage::{Check, Needs, Stage};
+use crate::verdict::Verdict;
 
 mod cluster;
 mod configs;

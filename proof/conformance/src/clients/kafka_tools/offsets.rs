@@ -1,8 +1,8 @@
 //! Where partitions begin and end: GetOffsetShell and DeleteRecordsCommand.
 
 use super::{check, console_consumer, create, produce};
-use crate::check::{Check, Verdict, expect, expect_equal};
-use crate::stage::Stage;
+use crate::stage::{Check, Stage};
+use crate::verdict::{Verdict, expect, expect_equal};
 
 pub(super) const CHECKS: &[Check] = &[
     check("offsets-special-times", special_times),

@@ -3,10 +3,10 @@
 
 use serde_json::Value;
 
-use crate::check::{Check, Fault, Needs, Verdict, expect, expect_all, expect_none};
 use crate::clients::mixed::{look, wait_until};
 use crate::nodes::{Cluster, Software, Voters};
-use crate::stage::Stage;
+use crate::stage::{Check, Needs, Stage};
+use crate::verdict::{Fault, Verdict, expect, expect_all, expect_none};
 
 pub(super) const CHECKS: &[Check] = &[Check::new("kafka-tools", "on-three", Needs::Program, on_three)];
 

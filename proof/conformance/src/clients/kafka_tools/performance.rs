@@ -1,8 +1,8 @@
 //! Load: ProducerPerformance, ConsumerPerformance and EndToEndLatency.
 
 use super::{check, create};
-use crate::check::{Check, Verdict, expect_all, expect_equal};
-use crate::stage::Stage;
+use crate::stage::{Check, Stage};
+use crate::verdict::{Verdict, expect_all, expect_equal};
 
 pub(super) const CHECKS: &[Check] =
     &[check("performance", performance), check("end-to-end-latency", latency)];

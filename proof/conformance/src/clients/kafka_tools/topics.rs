@@ -1,9 +1,9 @@
 //! Topics: TopicCommand.
 
 use super::{check, create, produce};
-use crate::check::{Check, Verdict, expect, expect_all, expect_equal, expect_none};
 use crate::program::End;
-use crate::stage::Stage;
+use crate::stage::{Check, Stage};
+use crate::verdict::{Verdict, expect, expect_all, expect_equal, expect_none};
 
 pub(super) const CHECKS: &[Check] = &[
     check("topics-create-describe", create_and_describe),

@@ -4,8 +4,8 @@
 use serde_json::Value;
 
 use super::{check, create};
-use crate::check::{Check, Verdict, expect, expect_all, expect_equal};
-use crate::stage::{Stage, full_class};
+use crate::stage::{Check, Stage, full_class};
+use crate::verdict::{Verdict, expect, expect_all, expect_equal};
 
 pub(super) const CHECKS: &[Check] = &[check("verifiable", verifiable), check("catch-up", catch_up)];
 

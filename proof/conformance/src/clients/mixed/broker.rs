@@ -2,10 +2,10 @@
 
 use super::health::healthy;
 use super::{logs, look, software, wait_until};
-use crate::check::{Verdict, expect_all, expect_none};
 use crate::clients::numbered::{Numbered, Producer};
 use crate::nodes::{Cluster, Software, Voters};
 use crate::stage::Stage;
+use crate::verdict::{Verdict, expect_all, expect_none};
 
 /// Of Kafka's: 1 is controller and broker, 2 is broker. Ours is a broker.
 const KAFKAS_CONTROLLER: usize = 1;

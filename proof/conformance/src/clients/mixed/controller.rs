@@ -2,9 +2,9 @@
 
 use super::quorum::{elect, follows, wait_for_leader};
 use super::{logs, look, software, wait_until};
-use crate::check::{Verdict, expect_all};
 use crate::nodes::{Cluster, Software, Voters};
 use crate::stage::Stage;
+use crate::verdict::{Verdict, expect_all};
 
 /// Kafka's controllers are 1 and 2, ours is 3, and 4 is Kafka's broker.
 const OURS: usize = 3;

@@ -6,10 +6,10 @@ use std::process::Command;
 use super::health::healthy;
 use super::quorum::{directory_of, elect, follows, observes, wait_for_leader};
 use super::{logs, look, software, wait_until};
-use crate::check::{Fault, Verdict, expect, expect_all, expect_none};
 use crate::clients::numbered::{Numbered, Producer};
 use crate::nodes::{Cluster, Software, Voters};
 use crate::stage::Stage;
+use crate::verdict::{Fault, Verdict, expect, expect_all, expect_none};
 
 /// Controllers: 1 and 2 are Kafka's, 3 is ours.
 const KAFKAS: usize = 2;

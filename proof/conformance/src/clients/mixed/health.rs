@@ -1,9 +1,9 @@
 //! A cluster of both kinds of nodes in the eyes of Kafka's tools.
 
 use super::{field, look, quorum, wait_until};
-use crate::check::{Verdict, expect, expect_all, expect_none};
 use crate::nodes::{CLUSTER_ID, Cluster};
 use crate::stage::Stage;
+use crate::verdict::{Verdict, expect, expect_all, expect_none};
 
 const FILTERS: [&str; 3] =
     ["--under-replicated-partitions", "--unavailable-partitions", "--under-min-isr-partitions"];

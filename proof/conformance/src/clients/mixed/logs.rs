@@ -4,9 +4,9 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use crate::check::{Fault, Verdict, expect, expect_all, expect_none};
 use crate::nodes::Software;
 use crate::stage::Stage;
+use crate::verdict::{Fault, Verdict, expect, expect_all, expect_none};
 
 /// The bytes of a log, its segments one after another; what a rolled segment's name says is in its batches
 /// too.

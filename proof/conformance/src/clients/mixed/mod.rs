@@ -4,10 +4,10 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::check::{Check, Fault, Needs, Verdict};
 use crate::nodes::Software;
 use crate::program::End;
-use crate::stage::Stage;
+use crate::stage::{Check, Needs, Stage};
+use crate::verdict::{Fault, Verdict};
 
 mod broker;
 mod controller;

@@ -3,9 +3,9 @@
 use std::fs;
 
 use super::{field, look, wait_until};
-use crate::check::{Fault, Verdict};
 use crate::nodes::Cluster;
 use crate::stage::Stage;
+use crate::verdict::{Fault, Verdict};
 
 const VOTERS: usize = 3;
 /// Elections until a given controller must have won one.

@@ -3,9 +3,9 @@
 use std::process::Command;
 
 use super::python;
-use crate::check::{Check, Fault, Needs, Verdict};
 use crate::nodes::{Cluster, Software, Voters, free_ports};
-use crate::stage::Stage;
+use crate::stage::{Check, Needs, Stage};
+use crate::verdict::{Fault, Verdict};
 
 pub(crate) const CHECKS: &[Check] = &[
     Check::new("monitoring", "prometheus", Needs::Program, prometheus),

@@ -10,10 +10,10 @@ use std::time::{Duration, Instant};
 use klamm_peers::launcher::Process;
 
 use super::python;
-use crate::check::{Fault, Verdict};
 use crate::nodes;
 use crate::program::{self, End};
 use crate::stage::Stage;
+use crate::verdict::{Fault, Verdict};
 
 /// For the producer to get on with its work, and at the end to be done with it.
 const PROGRESS_TIME_MAX: Duration = Duration::from_secs(90);

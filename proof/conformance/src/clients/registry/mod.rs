@@ -6,8 +6,8 @@ use std::process::{Command, Stdio};
 use klamm_peers::launcher::Process;
 
 use super::python;
-use crate::check::{Check, Fault, Needs, Verdict};
-use crate::stage::Stage;
+use crate::stage::{Check, Needs, Stage};
+use crate::verdict::{Fault, Verdict};
 
 pub(crate) const CHECKS: &[Check] = &[
     Check::new("schema-registry", "confluent-kafka-serializers", Needs::Broker, confluent_kafka),

@@ -5,9 +5,9 @@ use std::process::Command;
 use super::node::{CONFIGS, PASSWORD, SecureNode};
 use super::probe::Probe;
 use super::soon;
-use crate::check::{Fault, Verdict, expect_none};
 use crate::clients::python;
 use crate::stage::Stage;
+use crate::verdict::{Fault, Verdict, expect_none};
 
 /// Each mechanism with alice's secret, and with secrets that must not log in.
 const MECHANISMS: &[(&str, &str, &[&str])] = &[

@@ -2,7 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use crate::check::{Check, Needs, Verdict};
+use crate::stage::{Check, Needs};
+use crate::verdict::Verdict;
 
 mod credentials;
 mod logins;

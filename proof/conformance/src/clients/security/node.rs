@@ -3,9 +3,9 @@
 use std::{fs, io};
 
 use super::credentials;
-use crate::check::{Fault, Verdict, rows};
 use crate::nodes::{Node, NodeFolder, Plan, format_with, free_ports};
 use crate::stage::Stage;
+use crate::verdict::{Fault, Verdict, rows};
 
 pub(super) const PASSWORD: &str = "correct-horse";
 pub(super) const CONFIGS: &str = "kafka.admin.ConfigCommand";

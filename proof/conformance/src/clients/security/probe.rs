@@ -13,8 +13,8 @@ use std::process::{ChildStdin, ChildStdout, Command, Stdio};
 
 use klamm_peers::launcher::Process;
 
-use crate::check::{Fault, Verdict, expect};
 use crate::stage::Stage;
+use crate::verdict::{Fault, Verdict, expect};
 
 const LOG: &str = "probe.log";
 

@@ -2,8 +2,8 @@
 
 use super::node::{CONFIGS, PASSWORD, SecureNode};
 use super::soon;
-use crate::check::{Verdict, expect, expect_all, expect_equal, expect_none};
 use crate::stage::Stage;
+use crate::verdict::{Verdict, expect, expect_all, expect_equal, expect_none};
 
 pub(super) fn acls(stage: &Stage<'_>) -> Verdict {
     const RULE: &str =

@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 use std::{fs, thread};
 
 use super::numbered::{Numbered, Producer};
-use crate::check::{Check, Fault, Needs, Verdict, expect, expect_all, expect_equal, expect_none};
 use crate::nodes::{CLUSTER_ID, Cluster, Voters, tail};
-use crate::stage::Stage;
+use crate::stage::{Check, Needs, Stage};
+use crate::verdict::{Fault, Verdict, expect, expect_all, expect_equal, expect_none};
 use proxy::FaultyS3;
 
 pub(crate) const CHECKS: &[Check] = &[

@@ -11,8 +11,8 @@ use std::{fs, thread};
 
 use klamm_peers::launcher::Process;
 
-use crate::check::{Fault, Verdict};
 use crate::nodes::free_ports;
+use crate::verdict::{Fault, Verdict};
 
 pub(super) const USER: &str = "conformance";
 pub(super) const PASSWORD: &str = "conformance-secret";

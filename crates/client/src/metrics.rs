@@ -1,0 +1,43 @@
+//! Snapshots of a client's numbers. Totals count from the client's creation, so rates are their differences.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::topic_partition::TopicPartition;
+
+/// The numbers of a [`Producer`](crate::Producer) and all its clones.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ProducerMetrics {
+    /// Records that the brokers have acknowledged.
+    pub delivered_records: u64,
+    /// Records that were accepted and then given up.
+    pub failed_records: u64,
+    /// Records that wait for their acknowledgement now.
+    pub unacknowledged_records: usize,
+    /// The part of `buffer.memory` that these take.
+    pub buffered_bytes: usize,
+    /// Batches that the brokers have acknowledged.
+    pub delivered_batches: u64,
+    /// The sum of their times from the first `send` to the acknowledgement.
+    pub batch_latency_total: Duration,
+    /// Batches that were queued again after an error.
+    pub retried_batches: u64,
+    /// Attempts to connect that failed, and requests that got no answer.
+    pub connection_errors: u64,
+}
+
+/// The numbers of a [`Consumer`](crate::Consumer).
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ConsumerMetrics {
+    /// How many offsets each assigned partition's position is behind the high watermark of its last fetch; `None`
+    /// before the first. A partition that is paused or cannot be fetched keeps its last high watermark.
+    pub lags: BTreeMap<TopicPartition, Option<i64>>,
+    /// The bytes of all batches that were fetched.
+    pub fetched_bytes: u64,
+    /// The bytes of those that are not delivered yet.
+    pub buffered_bytes: usize,
+    /// Attempts to connect that failed, and requests that got no answer.
+    pub connection_errors: u64,
+}

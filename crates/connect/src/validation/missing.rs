@@ -1,0 +1,63 @@
+//! Says what Klamm lacks of the well-known Java plug-ins, and what it has in their place.
+
+/// The starts of class names, each with its sentence. The first that fits counts.
+const KNOWN: &[(&[&str], &str)] = &[
+    (
+        &["io.debezium.connector.mongodb.MongoDbConnector", "com.mongodb.kafka.connect.MongoSourceConnector"],
+        "Klamm lacks this connector's events and offsets. Its mongodb-source captures MongoDB with others, and begins \
+         with a new copy; see docs/mongodb.md",
+    ),
+    (
+        &[
+            "io.debezium.connector.mongodb.MongoDbSinkConnector",
+            "com.mongodb.kafka.connect.MongoSinkConnector",
+        ],
+        "Klamm lacks this connector's strategies for ids and writes. Its mongodb-sink keeps one document for each key; \
+         see docs/mongodb.md",
+    ),
+    (
+        &["io.debezium.connector.jdbc."],
+        "Klamm lacks this connector's settings and column types. Its sql-sink writes Debezium's events to PostgreSQL, \
+         MySQL and SQLite; see docs/connectors.md",
+    ),
+    (
+        &["io.debezium.connector.mongodb.transforms."],
+        "Klamm lacks Debezium's transforms for MongoDB. ExtractNewRecordState unwraps the events of its mongodb-source",
+    ),
+    (
+        &["io.debezium.connector.oracle.", "io.debezium.connector.sqlserver.", "io.debezium.connector.db2."],
+        "Klamm lacks change capture for this database, and has it for PostgreSQL, MySQL, MariaDB and MongoDB",
+    ),
+    (
+        &["io.debezium.transforms.Filter", "io.debezium.transforms.ContentBasedRouter"],
+        "Klamm lacks the engine for this transform's scripts. It has Kafka's Filter with its predicates, and \
+         route.by.field of ExtractNewRecordState",
+    ),
+    (&["io.debezium.converters.CloudEventsConverter"], "Klamm has no converter for CloudEvents"),
+    (
+        &["io.apicurio."],
+        "Klamm lacks Apicurio's own protocol. Its converters under Confluent's class names speak Confluent's API; see \
+         docs/converters.md",
+    ),
+];
+
+/// Returns a sentence with a blank before it, or nothing for a class that is not known here.
+pub(super) fn explanation(class: &str) -> String {
+    let known = KNOWN.iter().find(|(starts, _)| starts.iter().any(|start| class.starts_with(start)));
+    known.map(|(_, sentence)| format!(" {sentence}.")).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::Plugins;
+    use crate::validation::find_connector;
+
+    #[test]
+    fn the_refusal_of_a_well_known_class_says_what_takes_its_place() {
+        let refusal = |class| find_connector(&Plugins::none(), class).err().unwrap().to_string();
+        assert!(refusal("com.mongodb.kafka.connect.MongoSinkConnector").contains("Its mongodb-sink"));
+        assert!(
+            refusal("example.Unknown").contains("available connectors are: . Klamm runs no Java plug-ins")
+        );
+    }
+}

@@ -1,0 +1,61 @@
+//! What the controller asks the table of settings.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use klamm_metadata::configs::{ConfigMap, ConfigResource, ConfigResourceType, ConfigsImage};
+
+/// The rules of settings that the controller does not know itself: what is valid, what is a list, what holds
+/// where nothing is set.
+pub trait ConfigRules: Send + Sync {
+    /// Checks changes to what is `stored` for the resource; the message says what is wrong. Names that are
+    /// stored and do not change are not in the way, even if nobody knows them any more. Where a broker has
+    /// checked its settings against its own file (`by_broker`), only names and single values are looked at
+    /// again.
+    fn validate(
+        &self,
+        stored: &ConfigsImage,
+        resource: &ConfigResource,
+        changes: &ConfigChanges,
+        by_broker: bool,
+    ) -> Result<(), String>;
+
+    /// Whether the setting is a list, so that entries can be appended and subtracted.
+    fn is_list(&self, kind: ConfigResourceType, name: &str) -> bool;
+
+    /// What holds where no dynamic setting does: from this node's file, or the built-in default.
+    fn static_value(&self, kind: ConfigResourceType, name: &str) -> Option<String>;
+
+    /// Returns the value of a topic's setting that is a number; `None` if the text is not valid.
+    fn number(&self, name: &str, text: &str) -> Option<i64>;
+
+    /// The same for a boolean.
+    fn boolean(&self, name: &str, text: &str) -> Option<bool>;
+
+    /// All settings of a topic with these overrides, and where each comes from; for the response to
+    /// CreateTopics.
+    fn effective_topic_configs(
+        &self,
+        overrides: &BTreeMap<Arc<str>, Arc<str>>,
+        node: &ConfigMap,
+        cluster: &ConfigMap,
+    ) -> Vec<EffectiveConfig>;
+}
+
+/// One setting in force.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EffectiveConfig {
+    /// Its name.
+    pub name: String,
+    /// Its value; none where it is a secret or not set.
+    pub value: Option<String>,
+    /// Whether it cannot be altered.
+    pub read_only: bool,
+    /// Where it comes from, as DescribeConfigs numbers it: 1 topic, 2 broker, 3 cluster, 4 file, 5 default.
+    pub source: i8,
+    /// Whether the value is a secret.
+    pub is_sensitive: bool,
+}
+
+/// Settings by name: a value, or none to remove it.
+pub type ConfigChanges = BTreeMap<Arc<str>, Option<Arc<str>>>;

@@ -1,0 +1,191 @@
+//! Finds where a copy and its source diverge.
+//!
+//! The clusters have unrelated leader epochs, so the logs are compared by content. Each side compacts on its
+//! own, so a record that only one side has proves nothing.
+
+use std::cmp::Ordering;
+use std::ops::Range;
+
+use klamm_client::BrokerConnection;
+use klamm_records::{AnyBatch, BatchHeader, DecompressLimits, RecordError};
+
+use super::error::{Context, Error};
+use super::limits::{COMPARED_OFFSETS, FETCH_BYTES_MAX, FETCH_BYTES_MIN};
+use super::site::{Place, Site};
+
+/// A partition's log on its leader.
+pub(super) struct RemoteLog<'a> {
+    pub(super) site: &'a Site,
+    pub(super) leader: &'a BrokerConnection,
+    pub(super) place: &'a Place,
+    pub(super) offsets: Range<i64>,
+}
+
+/// Whether the copy's end contradicts the source. Read the source's offsets after the copy's: another mirror
+/// may be appending.
+pub(super) async fn has_diverged(source: &RemoteLog<'_>, copy: &RemoteLog<'_>) -> Result<bool, Error> {
+    Ok(source.offsets.end < copy.offsets.end || scan(source, copy, COMPARED_OFFSETS).await?.has_difference)
+}
+
+/// Returns the offset behind the last batch that both logs provably share; 0 if there is none.
+pub(super) async fn common_end(source: &RemoteLog<'_>, copy: &RemoteLog<'_>) -> Result<i64, Error> {
+    let Range { start, end } = overlap(source, copy);
+    let mut count = COMPARED_OFFSETS;
+    loop {
+        match scan(source, copy, count).await?.same_until {
+            Some(offset) => return Ok(offset),
+            None if count >= end - start => return Ok(0),
+            None => count = count.saturating_mul(4),
+        }
+    }
+}
+
+fn overlap(source: &RemoteLog<'_>, copy: &RemoteLog<'_>) -> Range<i64> {
+    source.offsets.start.max(copy.offsets.start)..source.offsets.end.min(copy.offsets.end)
+}
+
+#[derive(Default)]
+struct Scan {
+    same_until: Option<i64>,
+    has_difference: bool,
+}
+
+/// Compares the last `count` offsets that both logs have, up to the first difference.
+async fn scan(source: &RemoteLog<'_>, copy: &RemoteLog<'_>, count: i64) -> Result<Scan, Error> {
+    let Range { start, end } = overlap(source, copy);
+    let offsets = start.max(end - count)..end;
+    let (mut ours, mut theirs) = (Reader::new(copy, offsets.clone()), Reader::new(source, offsets));
+    let mut scan = Scan::default();
+    while let (Some(our), Some(their)) = (ours.peek().await?, theirs.peek().await?) {
+        let order = our.last_offset().cmp(&their.last_offset());
+        match are_same(&our, &their).context("a compared batch is damaged")? {
+            Some(true) => scan.same_until = Some(our.last_offset() + 1),
+            Some(false) => return Ok(Scan { has_difference: true, ..scan }),
+            None => {}
+        }
+        if order.is_le() {
+            ours.advance();
+        }
+        if order.is_ge() {
+            theirs.advance();
+        }
+    }
+    Ok(scan)
+}
+
+/// Whether two batches stem from the same append; `None` if they have no offset or no record in common.
+pub(super) fn are_same(a: &AnyBatch<'_>, b: &AnyBatch<'_>) -> Result<Option<bool>, RecordError> {
+    if let (AnyBatch::V2(a), AnyBatch::V2(b)) = (a, b) {
+        let (a, b) = (a.header(), b.header());
+        if a.count == 0 || b.count == 0 || a.last_offset() < b.base_offset || b.last_offset() < a.base_offset
+        {
+            return Ok(None);
+        }
+        let kept_by_compaction = |it: &BatchHeader| {
+            (it.base_offset, it.last_offset_delta, it.producer_id, it.producer_epoch, it.base_sequence)
+        };
+        if kept_by_compaction(a) != kept_by_compaction(b) {
+            return Ok(Some(false));
+        }
+        if a.crc == b.crc {
+            return Ok(Some(true));
+        }
+    }
+    if a.last_offset() == b.last_offset() { have_same_records(a, b) } else { Ok(None) }
+}
+
+fn have_same_records(a: &AnyBatch<'_>, b: &AnyBatch<'_>) -> Result<Option<bool>, RecordError> {
+    let limits = DecompressLimits::default();
+    let (mut a, mut b) = (a.records(limits)?, b.records(limits)?);
+    let (mut next_a, mut next_b) = (a.next_record()?, b.next_record()?);
+    let mut verdict = None;
+    while let (Some(of_a), Some(of_b)) = (next_a, next_b) {
+        match of_a.offset.cmp(&of_b.offset) {
+            Ordering::Less => next_a = a.next_record()?,
+            Ordering::Greater => next_b = b.next_record()?,
+            Ordering::Equal if of_a != of_b => return Ok(Some(false)),
+            Ordering::Equal => (verdict, next_a) = (Some(true), a.next_record()?),
+        }
+    }
+    Ok(verdict)
+}
+
+/// Reads the batches that hold a range of offsets.
+pub(super) struct Reader<'a> {
+    log: &'a RemoteLog<'a>,
+    left: Range<i64>,
+    bytes: Vec<u8>,
+    position: usize,
+    fetch_bytes: i32,
+}
+
+impl<'a> Reader<'a> {
+    pub(super) fn new(log: &'a RemoteLog<'a>, left: Range<i64>) -> Self {
+        Self { log, left, bytes: Vec::new(), position: 0, fetch_bytes: FETCH_BYTES_MIN }
+    }
+
+    pub(super) async fn peek(&mut self) -> Result<Option<AnyBatch<'_>>, Error> {
+        if self.left.is_empty() {
+            return Ok(None);
+        }
+        if self.position == self.bytes.len() {
+            let RemoteLog { site, leader, place, .. } = self.log;
+            self.bytes = site.read(leader, place, self.left.start, self.fetch_bytes).await?;
+            self.position = 0;
+            self.fetch_bytes = (self.fetch_bytes * 2).min(FETCH_BYTES_MAX);
+        }
+        // An empty answer below the high watermark must not pass for agreement.
+        AnyBatch::parse(&self.bytes[self.position..]).map(Some).map_err(|_| self.log.site.silent())
+    }
+
+    pub(super) fn advance(&mut self) {
+        if let Ok(batch) = AnyBatch::parse(&self.bytes[self.position..]) {
+            self.left.start = batch.last_offset().saturating_add(1);
+            self.position += batch.bytes().len();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use klamm_records::{Batch, BatchBuilder, NewRecord};
+
+    use super::*;
+
+    /// A batch with one record for each letter. Compaction has removed those that are `-`.
+    fn batch(base_offset: i64, letters: &str) -> Vec<u8> {
+        let mut builder = BatchBuilder::new(base_offset);
+        letters
+            .bytes()
+            .for_each(|letter| builder.append(&NewRecord { value: Some(&[letter]), ..Default::default() }));
+        let whole = builder.build();
+        let whole = Batch::parse(&whole).unwrap();
+        let mut compacted = BatchBuilder::rewriting(whole.header());
+        let mut records = whole.records(DecompressLimits::default()).unwrap();
+        while let Some(record) = records.next_record().unwrap() {
+            if record.value != Some(b"-") {
+                compacted.retain(&record);
+            }
+        }
+        compacted.build()
+    }
+
+    #[test]
+    fn compaction_is_no_divergence() {
+        let cases = [
+            ("abc", 0, "abc", Some(true)),
+            ("ab-", 0, "-bc", Some(true)),
+            ("a--", 0, "--c", None),
+            ("abc", 0, "---", None),
+            ("abc", 3, "abc", None),
+            ("abc", 0, "-bx", Some(false)),
+            ("abc", 0, "ab", Some(false)),
+            ("abc", 1, "bc", Some(false)),
+        ];
+        for (ours, base_offset, theirs, expected) in cases {
+            let (a, b) = (batch(0, ours), batch(base_offset, theirs));
+            let verdict = are_same(&AnyBatch::parse(&a).unwrap(), &AnyBatch::parse(&b).unwrap());
+            assert_eq!(verdict.unwrap(), expected, "{ours} and {theirs}");
+        }
+    }
+}

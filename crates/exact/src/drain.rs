@@ -1,0 +1,161 @@
+//! The first step of a promotion: fences the source and copies all that it has.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use klamm_client::TopicPartition;
+use klamm_metadata::mirror_state::MirrorRole;
+use tokio::time::sleep;
+
+use super::Mirror;
+use super::error::{Context, Error};
+use super::limits::CONCURRENCY_MAX;
+use super::plan::Removals;
+use super::plan::{Pair, Step, Surveys};
+use super::promote::retry;
+use super::requests::Bound;
+use super::site::all_of;
+use super::topics::subject;
+
+/// Apache Kafka does not tell when the appends from before a fence are committed. This is ample.
+const FENCE_SETTLING: Duration = Duration::from_secs(1);
+
+impl Mirror {
+    /// Copies all that the source has. It is fenced only once the copy is close, to keep the outage short.
+    pub(super) async fn drain(
+        self: &Arc<Self>,
+        surveys: &Surveys,
+        timeout: Duration,
+        problems: &mut Vec<String>,
+    ) -> Result<Surveys, Error> {
+        let copies = self.in_role(&surveys.target, MirrorRole::Copy);
+        for pair in copies.filter_map(|copy| surveys.pair(copy)) {
+            if let Some(other) = pair.other_writer() {
+                return Err(Error::new(format!(
+                    "topic {} takes its writes in cluster {other}, which this flow cannot fence",
+                    pair.copy.name()
+                )));
+            }
+        }
+        let draining = async {
+            let (_, ends) = retry(timeout, async || self.source_ends(false).await).await?;
+            retry(timeout, async || self.has_reached(&ends)).await?;
+            if self.flow.settings.configs_interval.is_some() {
+                problems.extend(
+                    self.copy_configs(surveys, Removals::Ignored).await.err().map(|error| error.to_string()),
+                );
+            }
+            if self.flow.settings.acls_interval.is_some() {
+                problems.extend(
+                    self.copy_acls().await.err().map(|error| format!("ACLs are not copied: {error}")),
+                );
+            }
+            // The ends are read once: producers that try again add markers for as long as they run.
+            let fenced = async {
+                let fence = async || {
+                    self.fence_all().await?;
+                    self.source_ends(true).await
+                };
+                let (surveys, ends) = retry(timeout, fence).await?;
+                retry(timeout, async || self.has_reached(&ends)).await.map(|()| surveys)
+            };
+            fenced
+                .await
+                .context(format!("{} may be fenced, but is not copied to its end", self.source.name()))
+        };
+        tokio::select! {
+            biased;
+            drained = draining => drained,
+            never = self.follow_topics(Removals::Ignored) => match never {},
+        }
+    }
+
+    /// Returns the topics that are being copied, unless one of them is not ready.
+    fn ready_pairs<'s>(&self, surveys: &'s Surveys) -> Result<Vec<Pair<'s>>, Error> {
+        let mut pairs = Vec::new();
+        for (name, step) in surveys.steps(self.flow.settings.is_enabled) {
+            let is_ours = surveys
+                .target
+                .topics
+                .get(name)
+                .is_some_and(|copy| self.owns(copy) && copy.role() == Some(MirrorRole::Copy));
+            match step {
+                Step::Copy(pair) => pairs.push(pair),
+                Step::Delete(_) => {}
+                Step::Leave | Step::Refuse(_) | Step::FenceSource(_) if !is_ours => {}
+                _ => {
+                    let problem = self
+                        .progress
+                        .problem(&subject(name))
+                        .unwrap_or_else(|| "it is not being copied".to_owned());
+                    return Err(Error::new(format!("topic {name}: {problem}")));
+                }
+            }
+        }
+        Ok(pairs)
+    }
+
+    pub(super) async fn fence_sources(&self, surveys: &Surveys) -> Result<(), Error> {
+        let copies =
+            surveys.target.topics.values().filter(|copy| copy.role().is_some_and(MirrorRole::is_mirrored));
+        let writable = copies.filter_map(|copy| surveys.pair(copy)).filter(|pair| pair.source.takes_writes());
+        stream::iter(writable)
+            .map(Ok)
+            .try_for_each_concurrent(CONCURRENCY_MAX, |pair| self.fence(surveys, pair, false))
+            .await
+    }
+
+    /// Succeeds once every broker of the source refuses writes.
+    async fn fence_all(&self) -> Result<(), Error> {
+        let surveys = self.surveys().await?;
+        let pairs = self.ready_pairs(&surveys)?;
+        self.fence_sources(&surveys).await?;
+        let mut has_roles = true;
+        for survey in self.source.survey_everywhere(&self.flow).await? {
+            for topic in pairs.iter().filter_map(|pair| survey.topics.get(pair.source.name())) {
+                has_roles &= topic.state.is_some();
+                if topic.takes_writes() {
+                    return Err(Error::new(format!("topic {} still takes writes", topic.name())));
+                }
+            }
+        }
+        sleep(if has_roles { Duration::ZERO } else { FENCE_SETTLING }).await;
+        Ok(())
+    }
+
+    /// Returns the source's end offsets. Final ones have no open transaction and no append before its commit.
+    async fn source_ends(&self, are_final: bool) -> Result<(Surveys, BTreeMap<TopicPartition, i64>), Error> {
+        let (site, surveys) = (&self.source, self.surveys().await?);
+        let pairs = self.ready_pairs(&surveys)?;
+        let places: Vec<_> = pairs.iter().flat_map(|pair| pair.source.places()).collect();
+        if are_final {
+            if let Some(pair) = pairs.iter().find(|pair| pair.source.takes_writes()) {
+                return Err(Error::new(format!("topic {} still takes writes", pair.source.name())));
+            }
+            let with_role: Vec<_> = places.iter().filter(|place| place.mirror_epoch > 0).cloned().collect();
+            site.probe_all(&with_role).await?;
+        }
+        let ends = all_of(site.bounds(&places, Bound::HighWatermark).await)?;
+        let stable = all_of(site.bounds(if are_final { &places } else { &[] }, Bound::LastStable).await)?;
+        match stable.iter().find(|(name, offset)| ends.get(name) > Some(offset)) {
+            Some((name, offset)) => {
+                Err(Error::new(format!("{name} has an open transaction at offset {offset}")))
+            }
+            None => Ok((surveys, ends)),
+        }
+    }
+
+    fn has_reached(&self, ends: &BTreeMap<TopicPartition, i64>) -> Result<(), Error> {
+        for (name, end) in ends {
+            let standing = self.progress.of(name).map(|(_, standing)| standing).unwrap_or_default();
+            if standing.end_offset.is_none_or(|copied| copied < *end) {
+                let behind =
+                    || format!("{} offsets are not copied yet", end - standing.end_offset.unwrap_or(0));
+                return Err(Error::new(format!("{name}: {}", standing.problem.unwrap_or_else(behind))));
+            }
+        }
+        Ok(())
+    }
+}

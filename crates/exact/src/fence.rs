@@ -1,0 +1,78 @@
+//! Stops producers on the old side of a fail-over. Their open transactions can still end.
+
+use futures_util::future::LocalBoxFuture;
+use klamm_metadata::mirror_state::{MIRROR_STATE, MirrorRole};
+
+use super::Mirror;
+use super::error::Error;
+use super::plan::{Pair, Surveys};
+use super::site::{TopicView, describe_one, lacks_exact_mirrors, set, unset};
+use super::topic_configs::{FENCE, has_fence};
+
+impl TopicView {
+    pub(super) fn takes_writes(&self) -> bool {
+        self.role().is_none_or(MirrorRole::is_writable) && !has_fence(&self.configs)
+    }
+}
+
+impl Mirror {
+    pub(super) async fn fence(
+        &self,
+        surveys: &Surveys,
+        pair: Pair<'_>,
+        validate_only: bool,
+    ) -> Result<(), Error> {
+        match self.fence_by_role(surveys, pair, validate_only).await {
+            Err(error) if lacks_exact_mirrors(&error) => {
+                let changes = FENCE.map(|(name, value)| set(name, value));
+                self.source.alter(pair.source.name(), changes.into(), validate_only).await
+            }
+            outcome => outcome,
+        }
+    }
+
+    pub(super) async fn fence_by_role(
+        &self,
+        surveys: &Surveys,
+        pair: Pair<'_>,
+        validate_only: bool,
+    ) -> Result<(), Error> {
+        let state =
+            pair.copy.as_peer(&self.target, &surveys.target, MirrorRole::Fenced, pair.source.epoch() + 1);
+        self.source.alter(pair.source.name(), vec![set(MIRROR_STATE, state)], validate_only).await
+    }
+
+    /// Takes back the fences of a promotion that gave up, and returns the topics that take writes again. A
+    /// topic whose copy is promoted stays fenced.
+    #[inline(never)]
+    pub fn cancel_promotion(&self) -> LocalBoxFuture<'_, Result<Vec<String>, Error>> {
+        Box::pin(async move {
+            let surveys = self.surveys().await?;
+            let mut lifted = Vec::new();
+            for name in self.copied_topics(&surveys) {
+                let (source, copy) = (&surveys.source.topics[name], &surveys.target.topics[name]);
+                let changes = if source
+                    .state
+                    .as_ref()
+                    .is_some_and(|it| it.role == MirrorRole::Fenced && it.peer_topic_id == copy.topic.id)
+                {
+                    vec![unset(MIRROR_STATE)]
+                } else if has_fence(&source.configs) {
+                    let kept = describe_one(&self.target, name).await?;
+                    FENCE
+                        .map(|(name, _)| {
+                            kept.get(name).map_or_else(|| unset(name), |it| set(name, &it.value))
+                        })
+                        .into()
+                } else {
+                    continue;
+                };
+                // The new epoch fails a promotion that is still running.
+                self.set_role(&surveys, Pair { source, copy }, MirrorRole::Copy).await?;
+                self.source.alter(name, changes, false).await?;
+                lifted.push(name.to_owned());
+            }
+            Ok(lifted)
+        })
+    }
+}

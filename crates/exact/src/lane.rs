@@ -1,0 +1,302 @@
+//! Copies the partitions that share their leader in the source and their leader in the target.
+//!
+//! A lane works in sessions. It finds each copy's end, checks it against the source, and then fetches and
+//! appends in a pipeline. Any failure ends the session. The next one begins at once without the partitions
+//! that failed, which join again after a pause.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::future::pending;
+use std::ops::Range;
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use klamm_client::BrokerConnection;
+use klamm_client::unstable::{Fetched, SentWrites};
+use tokio::sync::mpsc;
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::{Instant, sleep_until};
+
+use super::Mirror;
+use super::compare::{self, RemoteLog};
+use super::error::{Context, Error};
+use super::fetch_session::{Cursor, FetchSession};
+use super::limits::{APPENDS_IN_FLIGHT_MAX, CONCURRENCY_MAX};
+use super::plan::Removals;
+use super::progress::{Copied, Route};
+use super::site::{Place, Site};
+
+/// The leader in the source and the leader in the target.
+type Leaders = (Option<i32>, Option<i32>);
+
+/// The running lanes. Dropping it ends them.
+pub(super) struct Lanes {
+    removals: Removals,
+    running: BTreeMap<Leaders, (Vec<Route>, AbortHandle)>,
+    tasks: JoinSet<()>,
+}
+
+impl Lanes {
+    pub(super) fn new(removals: Removals) -> Self {
+        Self { removals, running: BTreeMap::new(), tasks: JoinSet::new() }
+    }
+
+    /// Restarts the lanes whose routes have changed.
+    pub(super) fn assign(&mut self, mirror: &Arc<Mirror>, routes: Vec<Route>) {
+        mirror.progress.assign(&routes);
+        mirror.forget_ended_partitions();
+        let mut wanted: BTreeMap<Leaders, Vec<Route>> = BTreeMap::new();
+        for route in routes {
+            wanted.entry((route.source.leader, route.copy.leader)).or_default().push(route);
+        }
+        self.running.retain(|leaders, (routes, task)| {
+            let stays = wanted.get(leaders) == Some(routes) && !task.is_finished();
+            if !stays {
+                task.abort();
+            }
+            stays
+        });
+        while self.tasks.try_join_next().is_some() {}
+        for (leaders, routes) in wanted {
+            let start = || (routes.clone(), self.tasks.spawn(run(mirror.clone(), routes, self.removals)));
+            self.running.entry(leaders).or_insert_with(start);
+        }
+    }
+}
+
+async fn run(mirror: Arc<Mirror>, routes: Vec<Route>, removals: Removals) {
+    let mut session_id = 0;
+    loop {
+        let due = mirror.wait_until_due(&routes).await;
+        let Err(error) = Lane::run(&mirror, &routes, due, removals, &mut session_id).await;
+        routes.iter().for_each(|route| mirror.fail(route, &error));
+    }
+}
+
+impl Mirror {
+    /// Waits until a partition may be tried, and returns all that may.
+    async fn wait_until_due<'r>(&self, routes: &'r [Route]) -> Vec<&'r Route> {
+        loop {
+            match self.progress.due(routes) {
+                (due, _) if !due.is_empty() => return due,
+                (_, Some(next)) => sleep_until(next).await,
+                (_, None) => pending().await,
+            }
+        }
+    }
+
+    fn fail(&self, route: &Route, error: &Error) {
+        if self.progress.failed(route, error) {
+            self.stale.notify_one();
+        }
+    }
+}
+
+struct Lane<'m> {
+    mirror: &'m Mirror,
+    source: BrokerConnection,
+    target: BrokerConnection,
+}
+
+/// The appends that follow from one fetch.
+#[derive(Default)]
+struct Round<'r> {
+    writes: Vec<(&'r Place, Vec<u8>)>,
+    copied: Vec<(&'r Route, Copied)>,
+    bytes: usize,
+    has_failure: bool,
+}
+
+type InFlight<'r> = (SentWrites, Vec<(&'r Route, Copied)>);
+
+impl<'m> Lane<'m> {
+    /// Connects, and runs sessions until a connection fails.
+    async fn run(
+        mirror: &'m Mirror,
+        routes: &'m [Route],
+        mut due: Vec<&'m Route>,
+        removals: Removals,
+        session_id: &mut i32,
+    ) -> Result<Infallible, Error> {
+        let (source, target) = (
+            connect(&mirror.source, &routes[0].source).await?,
+            connect(&mirror.target, &routes[0].copy).await?,
+        );
+        let lane = Self { mirror, source, target };
+        loop {
+            let cursors = lane.align(&due).await?;
+            if !cursors.is_empty() {
+                let session = FetchSession::new(cursors, *session_id, removals);
+                lane.pump(session, mirror.progress.next_retry(routes), session_id).await?;
+            }
+            due = mirror.wait_until_due(routes).await;
+        }
+    }
+
+    /// Returns where to go on, for each partition that can.
+    async fn align(&self, routes: &[&'m Route]) -> Result<Vec<Cursor<'m>>, Error> {
+        let (sources, copies): (Vec<_>, Vec<_>) =
+            routes.iter().map(|route| (route.source.clone(), route.copy.clone())).unzip();
+        let copies = self.mirror.target.probe(&self.target, &copies).await?;
+        let sources = self.mirror.source.ranges(&self.source, &sources).await?;
+        let found: Vec<_> = routes.iter().copied().zip(sources.into_iter().zip(copies)).collect();
+        let mut cursors = Vec::new();
+        for chunk in found.chunks(CONCURRENCY_MAX) {
+            let mut aligning = Vec::new();
+            for (route, (source, copy)) in chunk.iter().cloned() {
+                aligning.push(async move {
+                    let aligned = async { self.align_one(route, source?, copy?).await };
+                    aligned.await.inspect_err(|error| self.mirror.fail(route, error)).ok().flatten()
+                });
+            }
+            cursors.extend(join_all(aligning).await.into_iter().flatten());
+        }
+        Ok(cursors)
+    }
+
+    /// `None` if the copy has diverged.
+    async fn align_one(
+        &self,
+        route: &'m Route,
+        source: Range<i64>,
+        copy: Range<i64>,
+    ) -> Result<Option<Cursor<'m>>, Error> {
+        let mirror = self.mirror;
+        let theirs = RemoteLog {
+            site: &mirror.source,
+            leader: &self.source,
+            place: &route.source,
+            offsets: source.clone(),
+        };
+        let ours = RemoteLog {
+            site: &mirror.target,
+            leader: &self.target,
+            place: &route.copy,
+            offsets: copy.clone(),
+        };
+        mirror.progress.saw_source_end(route, source.end, mirror.now_ms());
+        if !mirror.progress.is_verified(route, copy.end) && compare::has_diverged(&theirs, &ours).await? {
+            mirror.progress.diverged(route, source.end, copy.end);
+            mirror.stale.notify_one();
+            return Ok(None);
+        }
+        let mut lost = Vec::new();
+        if source.start > copy.end && copy.end > 0 {
+            let (name, from, to) = (route.name(), copy.end, source.start - 1);
+            tracing::warn!(
+                "{}: {name}: the source deleted offsets {from} to {to} before they were copied",
+                mirror.flow
+            );
+            lost = mirror.target.open_producers(&self.target, &route.copy).await?;
+        }
+        mirror.progress.aligned(route, copy.end);
+        let fetch_offset = copy.end.max(source.start);
+        Ok(Some(Cursor { route, log_start_offset: copy.start, end_offset: copy.end, fetch_offset, lost }))
+    }
+
+    /// Copies until a partition fails, or until one that failed before is due again.
+    async fn pump(
+        &self,
+        session: FetchSession<'m>,
+        until: Option<Instant>,
+        session_id: &mut i32,
+    ) -> Result<(), Error> {
+        let (sender, receiver) = mpsc::channel(APPENDS_IN_FLIGHT_MAX);
+        let mut acknowledging = std::pin::pin!(self.acknowledge(receiver));
+        let fetched = tokio::select! {
+            biased;
+            ended = &mut acknowledging => return ended,
+            fetched = self.fetch(session, sender, until, session_id) => fetched,
+        };
+        // The last appends count even if the source is gone: group offsets wait for them.
+        fetched.and(acknowledging.await)
+    }
+
+    async fn fetch(
+        &self,
+        mut session: FetchSession<'m>,
+        in_flight: mpsc::Sender<InFlight<'m>>,
+        until: Option<Instant>,
+        session_id: &mut i32,
+    ) -> Result<(), Error> {
+        let Mirror { source, target, flow, .. } = self.mirror;
+        let bandwidth = &flow.bandwidth;
+        loop {
+            let began = Instant::now();
+            let Ok(room) = in_flight.reserve().await else { return Ok(()) };
+            bandwidth.ready().await;
+            let response = session.request().send(&self.source, Vec::new()).await.context(source.name())?;
+            source.check(response.error_code)?;
+            let round = self.take(&mut session, &response)?;
+            bandwidth.spend(round.writes.iter().map(|(_, bytes)| bytes.len()).sum());
+            if !round.writes.is_empty() {
+                room.send((target.send_writes(&self.target, round.writes).await?, round.copied));
+            }
+            *session_id = response.session_id;
+            session.answered(response.session_id, round.bytes, began.elapsed());
+            if round.has_failure || until.is_some_and(|until| until <= Instant::now()) {
+                return Ok(());
+            }
+        }
+    }
+
+    fn take(&self, session: &mut FetchSession<'m>, response: &Fetched) -> Result<Round<'m>, Error> {
+        let (mirror, now_ms) = (self.mirror, self.mirror.now_ms());
+        let mut round = Round::default();
+        mirror.progress.saw_source(now_ms);
+        for data in &response.partitions {
+            let too_old = || {
+                Error::new(format!(
+                    "{} has no topic ids in fetches; it needs Kafka 3.1 or newer",
+                    mirror.source.name()
+                ))
+            };
+            let (at, route) = session.find(data.topic_id, data.partition).ok_or_else(too_old)?;
+            match mirror
+                .source
+                .check(data.error_code)
+                .and_then(|()| session.take(at, data, response.batches(data), mirror.flow.settings.codec))
+            {
+                Ok(Some(append)) => {
+                    mirror.count_fetched(route, append.copied);
+                    round.bytes += append.copied.bytes as usize;
+                    round.writes.push((&route.copy, append.bytes));
+                    round.copied.push((route, append.copied));
+                }
+                Ok(None) => mirror.progress.succeeded(route),
+                Err(error) => {
+                    mirror.fail(route, &error);
+                    round.has_failure = true;
+                    continue;
+                }
+            }
+            mirror.progress.saw_source_end(route, data.high_watermark, now_ms);
+        }
+        Ok(round)
+    }
+
+    /// Notes committed appends, until one is refused.
+    async fn acknowledge(&self, mut in_flight: mpsc::Receiver<InFlight<'m>>) -> Result<(), Error> {
+        let mirror = self.mirror;
+        while let Some((sent, appends)) = in_flight.recv().await {
+            let answers = mirror.target.written(sent).await?;
+            for ((route, copied), answer) in appends.into_iter().zip(&answers) {
+                match answer {
+                    Ok(offsets) => {
+                        mirror.progress.appended(route, offsets.end);
+                        mirror.count_committed(route, copied);
+                    }
+                    Err(error) => mirror.fail(route, error),
+                }
+            }
+            if answers.iter().any(Result::is_err) {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
+
+async fn connect(site: &Site, place: &Place) -> Result<BrokerConnection, Error> {
+    site.admin.dedicated_connection(site.known_leader(place)?).await.context(site.name())
+}

@@ -1,0 +1,236 @@
+//! Copies the committed offsets of groups.
+//!
+//! An offset beyond the copy's end is committed as that end, and follows as records arrive. An offset on the
+//! target goes back only after a new commit on the source, so a group may move to the target early.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+
+use futures_util::future::join_all;
+use futures_util::{StreamExt, stream};
+use klamm_client::{GroupOffset, TopicPartition};
+use klamm_protocol::Uuid;
+use tokio::time::{Instant, sleep};
+
+use super::Mirror;
+use super::error::{Context, Error};
+use super::groups::{Commit, Offsets};
+use super::limits::{CONCURRENCY_MAX, OFFSETS_RECHECK};
+use super::site::Place;
+
+/// Copies with their committed ends.
+pub(super) type Ends = BTreeMap<TopicPartition, (Place, i64)>;
+
+#[derive(Default)]
+struct Followed {
+    source_coordinator: Option<i32>,
+    target_coordinator: Option<i32>,
+    partitions: BTreeMap<TopicPartition, Seen>,
+}
+
+/// An offset as the source last had it. It outlives the source, because its records may still be in flight.
+struct Seen {
+    /// The copy's topic id and mirror epoch before the offset was read.
+    copy: (Uuid, i32),
+    offset: GroupOffset,
+    /// Whether it was committed while the mirror watched, and is not on the target yet.
+    is_fresh: bool,
+    /// The offset that was last brought to the target, and when.
+    applied: Option<(i64, Instant)>,
+}
+
+impl Mirror {
+    pub(super) async fn follow_offsets(&self) -> Infallible {
+        let mut groups = BTreeMap::new();
+        let mut list_at = Instant::now();
+        loop {
+            let began = Instant::now();
+            let before = self.ends();
+            if !before.is_empty() {
+                let read = self.read_offsets(&mut groups, &before).await;
+                self.progress.note("reading group offsets", read);
+                self.progress.note("committing group offsets", self.apply_offsets(&mut groups).await);
+                if list_at <= began {
+                    self.progress.note("listing groups", self.find_groups(&mut groups).await);
+                    list_at = Instant::now() + self.flow.settings.groups_interval;
+                }
+            }
+            sleep(self.flow.settings.offsets_interval).await;
+        }
+    }
+
+    fn ends(&self) -> Ends {
+        let all = self.progress.all().into_iter();
+        all.filter_map(|(route, standing)| Some((route.name().clone(), (route.copy, standing.end_offset?))))
+            .collect()
+    }
+
+    async fn find_groups(&self, groups: &mut BTreeMap<String, Followed>) -> Result<(), Error> {
+        let cluster = self.source.admin.describe_cluster(false).await.context(self.source.name())?;
+        let lists =
+            join_all(cluster.brokers.iter().map(|node| self.source.list_groups(node.broker.id))).await;
+        let is_complete = lists.iter().all(Result::is_ok);
+        if is_complete {
+            groups.values_mut().for_each(|group| group.source_coordinator = None);
+        }
+        for group in lists.iter().flatten().flatten() {
+            if !group.is_share_group && self.flow.groups.allows(&group.name) {
+                groups.entry(group.name.clone()).or_default().source_coordinator = Some(group.coordinator);
+            }
+        }
+        groups.retain(|_, group| !is_complete || group.source_coordinator.is_some());
+        lists.into_iter().try_for_each(|list| list.map(drop))
+    }
+
+    /// Reads all offsets with one request to each coordinator. One that fails is left out until the next listing.
+    async fn read_offsets(
+        &self,
+        groups: &mut BTreeMap<String, Followed>,
+        copies: &Ends,
+    ) -> Result<(), Error> {
+        let mut names: BTreeMap<i32, Vec<String>> = BTreeMap::new();
+        for (name, group) in groups.iter_mut() {
+            if let Some(coordinator) = group.source_coordinator.take() {
+                names.entry(coordinator).or_default().push(name.clone());
+            }
+        }
+        let fetches =
+            names.iter().map(|(coordinator, names)| self.source.fetch_offsets(*coordinator, names, false));
+        let mut outcome = Ok(());
+        for (coordinator, fetched) in names.keys().zip(join_all(fetches).await) {
+            for (name, offsets) in fetched.map_err(|error| outcome = Err(error)).unwrap_or_default() {
+                let Some(group) = groups.get_mut(&name) else { continue };
+                group.source_coordinator = Some(*coordinator);
+                outcome = outcome.and(offsets.map(|offsets| group.see(offsets, copies)));
+            }
+        }
+        outcome
+    }
+
+    async fn apply_offsets(&self, groups: &mut BTreeMap<String, Followed>) -> Result<(), Error> {
+        let ends = self.ends();
+        let applying = stream::iter(groups).map(|(name, group)| self.apply_group(name, group, &ends));
+        let outcomes: Vec<_> = applying.buffer_unordered(CONCURRENCY_MAX).collect().await;
+        outcomes.into_iter().collect()
+    }
+
+    async fn apply_group(&self, name: &str, group: &mut Followed, ends: &Ends) -> Result<(), Error> {
+        let known =
+            group.partitions.iter_mut().filter_map(|(partition, seen)| Some((seen, ends.get(partition)?)));
+        let due: Vec<_> = known.filter(|(seen, (place, end))| seen.is_due(place, *end)).collect();
+        if due.is_empty() {
+            return Ok(());
+        }
+        let coordinator = match group.target_coordinator.take() {
+            Some(known) => known,
+            None => self.target.coordinator(name).await?,
+        };
+        let stored = self.target.offsets_of(coordinator, name).await?;
+        let commits = due.iter().filter_map(|(seen, (place, end))| {
+            Some((place.clone(), to_commit(&seen.offset, seen.is_fresh, *end, stored.get(&place.name))?))
+        });
+        self.target.commit(coordinator, name, &commits.collect::<Vec<_>>()).await?;
+        for (seen, (_, end)) in due {
+            (seen.is_fresh, seen.applied) = (false, Some((seen.offset.offset.min(*end), Instant::now())));
+        }
+        group.target_coordinator = Some(coordinator);
+        Ok(())
+    }
+
+    /// Copies all offsets once, those of transactions that have just ended included.
+    pub(super) async fn copy_offsets(&self, source_brokers: &[i32], ends: &Ends) -> Result<(), Error> {
+        let mut groups = self.source.groups(source_brokers, false).await?;
+        groups.retain(|group| {
+            self.flow.groups.allows(&group.name) && group.offsets.keys().any(|it| ends.contains_key(it))
+        });
+        let copying = stream::iter(groups).map(async |group| {
+            let mut stable =
+                self.source.fetch_offsets(group.coordinator, std::slice::from_ref(&group.name), true).await?;
+            let stable = stable.remove(&group.name).ok_or_else(|| self.source.silent())?;
+            let mut followed = Followed::default();
+            followed.see(stable.clone().unwrap_or(group.offsets), ends);
+            self.apply_group(&group.name, &mut followed, ends).await.and(stable.map(drop))
+        });
+        let outcomes: Vec<_> = copying.buffer_unordered(CONCURRENCY_MAX).collect().await;
+        outcomes.into_iter().collect()
+    }
+
+    /// Sets the target's offsets that lie beyond these ends back to them. They would skip the records to come.
+    pub(super) async fn pull_back_offsets(&self, target_brokers: &[i32], ends: &Ends) -> Result<(), Error> {
+        for group in self.target.groups(target_brokers, false).await? {
+            let beyond = group.offsets.iter().filter_map(|(partition, stored)| {
+                let (place, end) = ends.get(partition).filter(|(_, end)| stored.offset > *end)?;
+                Some((place.clone(), GroupOffset::new(*end)))
+            });
+            let beyond: Vec<_> = beyond.collect();
+            if self.target.commit(group.coordinator, &group.name, &beyond).await? == Commit::HasMembers {
+                let (group, site, (place, end)) = (group.name, self.target.name(), &beyond[0]);
+                return Err(Error::new(format!(
+                    "group {group} has read {} beyond offset {}; stop its members in {site}",
+                    place.name, end.offset
+                )));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Followed {
+    fn see(&mut self, offsets: Offsets, copies: &Ends) {
+        let mut before = std::mem::take(&mut self.partitions);
+        for (partition, offset) in offsets {
+            let Some((place, _)) = copies.get(&partition) else { continue };
+            let copy = (place.topic_id, place.mirror_epoch);
+            let seen = match before.remove(&partition).filter(|seen| seen.copy == copy) {
+                Some(seen) if seen.offset == offset => seen,
+                earlier => Seen { copy, offset, is_fresh: earlier.is_some(), applied: None },
+            };
+            self.partitions.insert(partition, seen);
+        }
+    }
+}
+
+impl Seen {
+    fn is_due(&self, place: &Place, end_offset: i64) -> bool {
+        let wanted = self.offset.offset.min(end_offset);
+        self.copy == (place.topic_id, place.mirror_epoch)
+            && self.applied.is_none_or(|(applied, at)| applied != wanted || at.elapsed() > OFFSETS_RECHECK)
+    }
+}
+
+/// Returns the offset to commit on the target, if the stored one has to change.
+fn to_commit(
+    source: &GroupOffset,
+    is_fresh: bool,
+    end_offset: i64,
+    stored: Option<&GroupOffset>,
+) -> Option<GroupOffset> {
+    // Metadata describes its own offset, not an earlier one.
+    let wanted = if source.offset <= end_offset { source.clone() } else { GroupOffset::new(end_offset) };
+    let replaces = |stored: &GroupOffset| {
+        wanted.offset > stored.offset || is_fresh && source.offset <= stored.offset && source != stored
+    };
+    stored.is_none_or(replaces).then_some(wanted)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn offsets_stay_within_the_copy_and_go_back_only_with_the_source() {
+        let cases = [
+            ("a first offset", 5, false, None, Some(5)),
+            ("beyond the copy", 15, false, Some(5), Some(10)),
+            ("unchanged", 5, true, Some(5), None),
+            ("the group has moved to the target", 5, false, Some(8), None),
+            ("the group was reset on the source", 5, true, Some(8), Some(5)),
+            ("another mirror has copied more", 15, true, Some(12), None),
+        ];
+        for (case, source, is_fresh, stored, expected) in cases {
+            let commit =
+                to_commit(&GroupOffset::new(source), is_fresh, 10, stored.map(GroupOffset::new).as_ref());
+            assert_eq!(commit.map(|it| it.offset), expected, "{case}");
+        }
+    }
+}

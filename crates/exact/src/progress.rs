@@ -1,0 +1,274 @@
+//! How far each partition is copied, and its record on the target.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::atomic::{AtomicI64, Ordering};
+
+use klamm_client::{GroupOffset, TopicPartition};
+use klamm_metadata::mirror_progress::{GROUP_PREFIX, Recorded, SILENCE_MS_MAX};
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep};
+
+use super::error::Error;
+use super::limits::{
+    OFFSETS_RECHECK, PROBLEM_CHARS_MAX, PROGRESS_INTERVAL, QUIET_FAILURES, RETRY_PAUSE_MAX, RETRY_PAUSE_MIN,
+};
+use super::settings::FOLLOW_TRUNCATION;
+use super::site::Place;
+use super::{Mirror, MirrorRole};
+
+/// A partition in both clusters.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Route {
+    pub(super) source: Place,
+    pub(super) copy: Place,
+}
+
+impl Route {
+    pub(super) fn name(&self) -> &TopicPartition {
+        &self.copy.name
+    }
+}
+
+/// The contents of an append.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Copied {
+    pub(super) records: u64,
+    pub(super) bytes: u64,
+    pub(super) max_timestamp: Option<i64>,
+}
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct Standing {
+    /// The committed end of the copy; `None` unless it was found to agree with the source.
+    pub(super) end_offset: Option<i64>,
+    pub(super) source_end_offset: Option<i64>,
+    pub(super) is_diverged: bool,
+    pub(super) problem: Option<String>,
+    /// Whether the source's log cannot have been truncated since it was compared.
+    is_verified: bool,
+    failures: u32,
+    /// Set while the partition is out of its lane's session after a failure.
+    retry_at: Option<Instant>,
+}
+
+pub(super) struct Progress {
+    flow: String,
+    partitions: Mutex<BTreeMap<TopicPartition, (Route, Standing)>>,
+    /// When the source last answered a fetch.
+    source_seen_ms: AtomicI64,
+    /// Failures of topics and of whole tasks, by their subject, and how often in a row.
+    problems: Mutex<BTreeMap<String, (String, u32)>>,
+}
+
+impl Progress {
+    pub(super) fn new(flow: String) -> Self {
+        Self {
+            flow,
+            partitions: Mutex::default(),
+            source_seen_ms: AtomicI64::new(0),
+            problems: Mutex::default(),
+        }
+    }
+
+    /// Replaces the routes. A partition with a new route is compared anew.
+    pub(super) fn assign(&self, routes: &[Route]) {
+        let mut partitions = self.partitions.lock();
+        let mut old = std::mem::take(&mut *partitions);
+        for route in routes {
+            let standing = match old.remove(route.name()) {
+                Some((known, standing)) if known == *route => standing,
+                Some((known, Standing { end_offset, .. })) => {
+                    let log = |route: &Route| (route.copy.topic_id, route.copy.mirror_epoch);
+                    Standing {
+                        end_offset: end_offset.filter(|_| log(&known) == log(route)),
+                        ..Standing::default()
+                    }
+                }
+                None => Standing::default(),
+            };
+            partitions.insert(route.name().clone(), (route.clone(), standing));
+        }
+    }
+
+    pub(super) fn all(&self) -> Vec<(Route, Standing)> {
+        self.partitions.lock().values().cloned().collect()
+    }
+
+    pub(super) fn of(&self, name: &TopicPartition) -> Option<(Route, Standing)> {
+        self.partitions.lock().get(name).cloned()
+    }
+
+    /// Returns the partitions that may be tried now, and when the next one may.
+    pub(super) fn due<'r>(&self, routes: &'r [Route]) -> (Vec<&'r Route>, Option<Instant>) {
+        let is_due = |it: &mut Standing| !it.is_diverged && it.retry_at.is_none_or(|at| at <= Instant::now());
+        (
+            routes.iter().filter(|route| self.with(route, is_due) == Some(true)).collect(),
+            self.next_retry(routes),
+        )
+    }
+
+    pub(super) fn next_retry(&self, routes: &[Route]) -> Option<Instant> {
+        routes.iter().filter_map(|route| self.with(route, |it| it.retry_at)?).min()
+    }
+
+    pub(super) fn is_verified(&self, route: &Route, end_offset: i64) -> bool {
+        self.with(route, |it| it.is_verified && it.end_offset == Some(end_offset)) == Some(true)
+    }
+
+    pub(super) fn aligned(&self, route: &Route, end_offset: i64) {
+        self.with(route, |it| (it.end_offset, it.is_verified, it.retry_at) = (Some(end_offset), true, None));
+    }
+
+    pub(super) fn saw_source(&self, now_ms: i64) {
+        self.source_seen_ms.store(now_ms, Ordering::Relaxed);
+    }
+
+    pub(super) fn saw_source_end(&self, route: &Route, end_offset: i64, now_ms: i64) {
+        self.saw_source(now_ms);
+        self.with(route, |it| it.source_end_offset = Some(end_offset));
+    }
+
+    pub(super) fn appended(&self, route: &Route, end_offset: i64) {
+        self.with(route, |it| (it.end_offset, it.failures, it.problem) = (Some(end_offset), 0, None));
+    }
+
+    /// Notes a fetch that had nothing to append.
+    pub(super) fn succeeded(&self, route: &Route) {
+        self.with(route, |it| {
+            if it.end_offset >= it.source_end_offset {
+                (it.failures, it.problem) = (0, None);
+            }
+        });
+    }
+
+    /// Pauses a partition. Returns false for one that is stopped anyway.
+    pub(super) fn failed(&self, route: &Route, error: &Error) -> bool {
+        let pause = |it: &mut Standing| {
+            it.is_verified = false;
+            it.retry_at =
+                Some(Instant::now() + (RETRY_PAUSE_MIN * (1 << it.failures.min(10))).min(RETRY_PAUSE_MAX));
+            it.failures = it.failures.saturating_add(1);
+            if it.failures > QUIET_FAILURES && it.problem.replace(error.to_string()).is_none() {
+                tracing::warn!("{}: {} is not being copied: {error}", self.flow, route.name());
+            }
+        };
+        self.with(route, |it| (!it.is_diverged).then(|| pause(it))).flatten().is_some()
+    }
+
+    /// Stops a partition until its route changes.
+    pub(super) fn diverged(&self, route: &Route, source_end: i64, copy_end: i64) {
+        let problem = format!(
+            "diverged: the source has lost records that the copy has (it ends at {source_end}, the copy at {copy_end}); \
+             promote the copy, or set {FOLLOW_TRUNCATION}=true to save its tail and follow the source"
+        );
+        tracing::warn!("{}: {} has {problem}", self.flow, route.name());
+        self.with(route, |it| {
+            (it.is_diverged, it.end_offset, it.retry_at, it.problem) = (true, None, None, Some(problem))
+        });
+    }
+
+    /// Notes the outcome of work on a subject. A failure is logged when it repeats, and then ever more
+    /// rarely, since its cause may change.
+    pub(super) fn note(&self, subject: &str, outcome: Result<(), Error>) {
+        let mut problems = self.problems.lock();
+        let Err(error) = outcome else {
+            if problems.remove(subject).is_some_and(|(_, count)| count > 1) {
+                tracing::info!("{}: {subject}: working again", self.flow);
+            }
+            return;
+        };
+        let (text, count) = problems.entry(subject.to_owned()).or_default();
+        (*text, *count) = (error.to_string(), count.saturating_add(1));
+        if *count > 1 && count.is_power_of_two() {
+            tracing::warn!("{}: {subject}: {error}", self.flow);
+        }
+    }
+
+    pub(super) fn problem(&self, subject: &str) -> Option<String> {
+        self.problems.lock().get(subject).map(|(text, _)| text.clone())
+    }
+
+    /// `None` for the route of a lane that is about to end.
+    fn with<T>(&self, route: &Route, act: impl FnOnce(&mut Standing) -> T) -> Option<T> {
+        let mut partitions = self.partitions.lock();
+        partitions
+            .get_mut(route.name())
+            .filter(|(known, _)| known == route)
+            .map(|(_, standing)| act(standing))
+    }
+}
+
+impl Mirror {
+    pub(super) async fn record_progress(&self) -> Infallible {
+        let mut recorded_ms = 0;
+        loop {
+            let (mut recorded, began) = (BTreeMap::new(), Instant::now());
+            while began.elapsed() < OFFSETS_RECHECK {
+                sleep(PROGRESS_INTERVAL).await;
+                self.progress.note(
+                    "recording the progress",
+                    self.record_changes(&mut recorded, &mut recorded_ms).await,
+                );
+            }
+        }
+    }
+
+    /// Records the partitions that have changed, and always the first, whose time shows that the mirror runs.
+    async fn record_changes(
+        &self,
+        recorded: &mut BTreeMap<TopicPartition, (i64, String)>,
+        recorded_ms: &mut i64,
+    ) -> Result<(), Error> {
+        let seen_ms = self.progress.source_seen_ms.load(Ordering::Relaxed);
+        let (mut commits, mut changes) = (Vec::new(), Vec::new());
+        for (route, standing) in self.progress.all() {
+            let Some(source_end) = standing.source_end_offset else { continue };
+            let problem: String =
+                standing.problem.unwrap_or_default().chars().take(PROBLEM_CHARS_MAX).collect();
+            let entry = (standing.end_offset.unwrap_or(0), format!("{source_end} {problem}"));
+            if commits.is_empty() || recorded.get(route.name()) != Some(&entry) {
+                let offset =
+                    GroupOffset { metadata: format!("{seen_ms} {}", entry.1), ..GroupOffset::new(entry.0) };
+                changes.push((route.name().clone(), entry));
+                commits.push((route.copy, offset));
+            }
+        }
+        if !commits.is_empty() {
+            if seen_ms - *recorded_ms > SILENCE_MS_MAX {
+                self.warn_of_outage(seen_ms).await?;
+            }
+            *recorded_ms = seen_ms;
+            let group = self.progress_group();
+            self.target.commit(self.target.coordinator(&group).await?, &group, &commits).await?;
+            recorded.extend(changes);
+        }
+        Ok(())
+    }
+
+    /// Reads the time of the last record before it is overwritten.
+    async fn warn_of_outage(&self, seen_ms: i64) -> Result<(), Error> {
+        let Some(last_ms) = self.recorded_progress().await?.values().map(|it| it.seen_ms).max() else {
+            return Ok(());
+        };
+        let target = self.target.survey(&self.flow, None).await?;
+        let copies = self.in_role(&target, MirrorRole::Copy);
+        for warning in copies.filter_map(|copy| copy.outage_warning(seen_ms.saturating_sub(last_ms))) {
+            tracing::warn!("{}: {warning}", self.flow);
+        }
+        Ok(())
+    }
+
+    pub(super) async fn recorded_progress(&self) -> Result<BTreeMap<TopicPartition, Recorded>, Error> {
+        let group = self.progress_group();
+        let offsets = self.target.offsets_of(self.target.coordinator(&group).await?, &group).await?;
+        Ok(offsets
+            .into_iter()
+            .filter_map(|(name, offset)| Some((name, Recorded::parse(&offset.metadata)?)))
+            .collect())
+    }
+
+    fn progress_group(&self) -> String {
+        format!("{GROUP_PREFIX}{}", self.source.alias)
+    }
+}

@@ -1,0 +1,240 @@
+//! Makes copies writable.
+//!
+//! 1. Catch up, fence the source, and copy the rest. Without the source this needs `force`.
+//! 2. Give the copies the role `promoting`, which fences every running mirror.
+//! 3. Copy the group offsets a last time.
+//! 4. Reset the source's producers in each log. The target gives the same producer ids to its own producers,
+//!    whose records would be taken for duplicates. The reset also aborts open transactions.
+//! 5. Give the copies the role `promoted`.
+//!
+//! A promotion that is interrupted continues when it is run again.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::LocalBoxFuture;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use klamm_metadata::mirror_state::{MirrorRole, MirrorState};
+use klamm_records::MirrorAction;
+use tokio::time::{Instant, sleep};
+
+use super::batches::resets;
+use super::error::{Context, Error};
+use super::limits::{CONCURRENCY_MAX, MARKERS_MAX, RETRY_PAUSE_MAX, RETRY_PAUSE_MIN};
+use super::offsets::Ends;
+use super::plan::Surveys;
+use super::report::AHEAD;
+use super::site::{Place, Survey, TopicView, lacks_exact_mirrors};
+use super::{Mirror, Report};
+
+/// The options of a promotion.
+#[derive(Debug, Clone, Copy)]
+pub struct Promotion {
+    /// Promotes even if the source cannot be reached or copied to its end.
+    pub force: bool,
+    /// Makes the source a copy of the target, as soon as a running mirror reaches it.
+    pub reverse: bool,
+    /// How long each step is tried.
+    pub timeout: Duration,
+}
+
+impl Mirror {
+    /// Returns the roles of the target's topics that are, or were, copies of this flow's source.
+    #[inline(never)]
+    pub fn roles(&self) -> LocalBoxFuture<'_, Result<Vec<MirrorRole>, Error>> {
+        Box::pin(async move {
+            let survey = self.target.survey(&self.flow, None).await?;
+            let owned = survey.topics.values().filter(|topic| self.owns(topic));
+            Ok(owned.filter_map(TopicView::role).filter(|role| *role != MirrorRole::Fenced).collect())
+        })
+    }
+
+    /// Promotes the flow's copies, and reports what they lack. It needs no running mirror.
+    #[inline(never)]
+    pub fn promote(self: &Arc<Self>, promotion: Promotion) -> LocalBoxFuture<'_, Result<Report, Error>> {
+        Box::pin(async move {
+            let Promotion { force, reverse, timeout } = promotion;
+            let roles = retry(timeout, async || self.roles().await).await?;
+            let surveys = self.surveys().await;
+            if let (Ok(surveys), true) = (&surveys, reverse) {
+                self.check_reversible(surveys).await?;
+            }
+            let mut problems = Vec::new();
+            let mut drained = None;
+            if roles.iter().any(|role| matches!(role, MirrorRole::Copy | MirrorRole::Truncating)) {
+                let draining = async {
+                    self.drain(surveys.as_ref().map_err(Clone::clone)?, timeout, &mut problems).await
+                };
+                match draining.await {
+                    Ok(surveys) => drained = Some(surveys),
+                    Err(error) if !force => return Err(error),
+                    Err(error) => {
+                        if let Ok(surveys) = &surveys {
+                            problems.push(error.to_string());
+                            problems.extend(
+                                self.fence_sources(surveys).await.err().map(|error| error.to_string()),
+                            );
+                        }
+                    }
+                }
+            }
+            retry(timeout, async || self.freeze(drained.as_ref(), force).await).await?;
+            let ends = retry(timeout, async || self.promoting_ends().await).await?;
+            problems.extend(self.settle_offsets(surveys.is_ok(), &ends, timeout).await);
+            let mut report = retry(timeout, async || self.assess(surveys.as_ref().err()).await).await?;
+            let role = if reverse { MirrorRole::Reversed } else { MirrorRole::Promoted };
+            retry(timeout, async || self.release(role).await).await?;
+            let ahead = report.status.groups.iter().filter(|group| group.state == AHEAD);
+            problems.extend(ahead.map(|it| {
+                format!(
+                    "group {} is {AHEAD}; unless it has read there, reset its offsets before it starts",
+                    it.group
+                )
+            }));
+            report.status.problems.extend(problems);
+            Ok(report)
+        })
+    }
+
+    async fn check_reversible(&self, surveys: &Surveys) -> Result<(), Error> {
+        let Some(pair) = surveys.target.topics.values().find_map(|copy| surveys.pair(copy)) else {
+            return Ok(());
+        };
+        match self.fence_by_role(surveys, pair, true).await {
+            Err(error) if lacks_exact_mirrors(&error) => Err(Error::new(format!(
+                "the direction cannot be reversed: {} has no exact mirrors; leave out --reverse",
+                self.source.name()
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    /// Gives the role `promoting` to the copies in the state in which they were drained, or to all with `force`.
+    async fn freeze(&self, drained: Option<&Surveys>, force: bool) -> Result<(), Error> {
+        let next = |copy: &TopicView| {
+            let state = copy
+                .state
+                .as_ref()
+                .filter(|it| matches!(it.role, MirrorRole::Copy | MirrorRole::Truncating))?;
+            let known = drained.and_then(|surveys| surveys.target.topics.get(copy.name())?.state.as_ref());
+            Some(if force { state } else { known? }.then(MirrorRole::Promoting))
+        };
+        self.change_roles(&self.target.survey(&self.flow, None).await?, next).await
+    }
+
+    async fn release(&self, role: MirrorRole) -> Result<(), Error> {
+        let survey = self.target.survey(&self.flow, None).await?;
+        let places =
+            stream::iter(self.in_role(&survey, MirrorRole::Promoting).flat_map(TopicView::places)).map(Ok);
+        places
+            .try_for_each_concurrent(CONCURRENCY_MAX, async |place| {
+                self.reset_producers(&place).await.context(place.name.to_string())
+            })
+            .await?;
+        let next = |copy: &TopicView| {
+            let state = copy.state.as_ref()?;
+            Some(state.then(role)).filter(|next| next.may_follow(Some(state)))
+        };
+        self.change_roles(&survey, next).await
+    }
+
+    /// Changes the roles for which `next` has a successor. Succeeds once every broker has them.
+    async fn change_roles(
+        &self,
+        survey: &Survey,
+        next: impl Fn(&TopicView) -> Option<MirrorState>,
+    ) -> Result<(), Error> {
+        let due = |survey: &Survey| -> Vec<_> {
+            let owned = survey.topics.iter().filter(|(_, copy)| self.owns(copy));
+            owned.filter_map(|(name, copy)| Some((name.clone(), next(copy)?))).collect()
+        };
+        let changes = stream::iter(due(survey)).map(Ok);
+        changes
+            .try_for_each_concurrent(CONCURRENCY_MAX, async |(name, state)| {
+                self.target.set_state(&name, &state).await
+            })
+            .await?;
+        let surveys = self.target.survey_everywhere(&self.flow).await?;
+        match surveys.iter().flat_map(due).next() {
+            Some((name, _)) => Err(Error::new(format!(
+                "a broker of {} still has the old role of topic {name}",
+                self.target.name()
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    pub(super) fn in_role<'s>(
+        &self,
+        survey: &'s Survey,
+        role: MirrorRole,
+    ) -> impl Iterator<Item = &'s TopicView> {
+        survey.topics.values().filter(move |copy| self.owns(copy) && copy.role() == Some(role))
+    }
+
+    async fn promoting_ends(&self) -> Result<Ends, Error> {
+        let survey = self.target.survey(&self.flow, None).await?;
+        let places: Vec<_> =
+            self.in_role(&survey, MirrorRole::Promoting).flat_map(TopicView::places).collect();
+        let offsets = self.target.probe_all(&places).await?;
+        Ok(places
+            .into_iter()
+            .zip(offsets)
+            .map(|(place, (name, offsets))| (name, (place, offsets.end)))
+            .collect())
+    }
+
+    /// Returns the problems. None of them is a reason to keep both clusters read-only.
+    async fn settle_offsets(&self, has_source: bool, ends: &Ends, timeout: Duration) -> Vec<String> {
+        let copy = async || {
+            let surveys = self.surveys().await?;
+            let mut ends = ends.clone();
+            ends.retain(|name, _| {
+                surveys.target.topics.get(&name.topic).is_some_and(|copy| surveys.pair(copy).is_some())
+                    && self.progress.of(name).is_none_or(|(_, standing)| !standing.is_diverged)
+            });
+            self.copy_offsets(&surveys.source.brokers, &ends).await
+        };
+        let pull_back =
+            async || self.pull_back_offsets(&self.target.survey(&self.flow, None).await?.brokers, ends).await;
+        let copied = if has_source { retry(timeout, copy).await } else { Ok(()) };
+        let outcomes = [copied, retry(timeout, pull_back).await];
+        outcomes
+            .into_iter()
+            .filter_map(Result::err)
+            .map(|error| format!("group offsets may be stale: {error}"))
+            .collect()
+    }
+
+    async fn reset_producers(&self, place: &Place) -> Result<(), Error> {
+        let leader = self.target.leader_of(place).await?;
+        let mut end_offset = self.target.write(&leader, place, MirrorAction::Probe).await?.end;
+        let mut producers = self.target.producers(&leader, place).await?;
+        producers.retain(|producer| producer.producer_epoch >= 0);
+        for producers in producers.chunks(MARKERS_MAX) {
+            let append = MirrorAction::Append {
+                end_offset,
+                log_start_offset: -1,
+                batches: resets(end_offset, producers).into(),
+            };
+            end_offset = self.target.write(&leader, place, append).await?.end;
+        }
+        Ok(())
+    }
+}
+
+/// Repeats an attempt until it succeeds or the time is up.
+pub(super) async fn retry<T>(
+    timeout: Duration,
+    attempt: impl AsyncFn() -> Result<T, Error>,
+) -> Result<T, Error> {
+    let began = Instant::now();
+    loop {
+        match attempt().await {
+            Err(_) if began.elapsed() < timeout => {
+                sleep((began.elapsed() / 8).clamp(RETRY_PAUSE_MIN, RETRY_PAUSE_MAX)).await
+            }
+            outcome => return outcome,
+        }
+    }
+}

@@ -1,0 +1,202 @@
+//! Requests to the leader of partitions, without retries. Answers come in the order of the partitions.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use klamm_client::unstable::{FetchFrom, SentWrites, Write, fetch_one, send_mirror_writes};
+use klamm_client::{BrokerConnection, TopicPartition};
+use klamm_protocol::ErrorCode;
+use klamm_protocol::messages::describe_producers_request::TopicRequest;
+use klamm_protocol::messages::describe_producers_response::ProducerState;
+use klamm_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use klamm_protocol::messages::{DescribeProducersRequest, ListOffsetsRequest};
+use klamm_records::{Compression, MirrorAction, MirrorWrite};
+
+use super::batches;
+use super::error::{Context, Error};
+use super::limits::FETCH_WAIT_MS;
+use super::site::{Answers, Place, Site, all_of};
+
+/// An answer for each partition, unless the request failed as a whole.
+pub(super) type Each<T> = Result<Vec<Result<T, Error>>, Error>;
+
+/// An offset that ListOffsets looks up.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Bound {
+    LogStart,
+    HighWatermark,
+    LastStable,
+}
+
+impl Site {
+    /// Looks up an offset of partitions with any leaders.
+    pub(super) async fn bounds(&self, places: &[Place], bound: Bound) -> Answers<i64> {
+        self.ask_leaders(places, async |leader, led| self.list_offsets(leader, led, bound).await).await
+    }
+
+    /// Probes partitions with any leaders.
+    pub(super) async fn probe_all(
+        &self,
+        places: &[Place],
+    ) -> Result<BTreeMap<TopicPartition, Range<i64>>, Error> {
+        all_of(self.ask_leaders(places, async |leader, led| self.probe(leader, led).await).await)
+    }
+
+    async fn list_offsets(&self, leader: &BrokerConnection, places: &[Place], bound: Bound) -> Each<i64> {
+        let timestamp = if bound == Bound::LogStart { -2 } else { -1 };
+        let partitions = places.iter().map(|place| {
+            let (partition_index, current_leader_epoch) = (place.name.partition, place.leader_epoch);
+            (place, ListOffsetsPartition { partition_index, current_leader_epoch, timestamp })
+        });
+        let request = ListOffsetsRequest {
+            replica_id: -1,
+            isolation_level: i8::from(bound == Bound::LastStable),
+            topics: by_topic(partitions, |place, partitions| ListOffsetsTopic {
+                name: place.name.topic.to_string().into(),
+                partitions,
+            }),
+            timeout_ms: self.commit_timeout_ms,
+        };
+        let response = leader.call(&request).await.context(self.name())?;
+        let mut listed = BTreeMap::new();
+        for topic in &response.topics {
+            listed.extend(topic.partitions.iter().map(|it| ((&*topic.name, it.partition_index), it)));
+        }
+        let answer = |place: &Place| {
+            let found =
+                listed.get(&(&*place.name.topic, place.name.partition)).ok_or_else(|| self.silent())?;
+            self.check(found.error_code).map(|()| found.offset)
+        };
+        Ok(places.iter().map(answer).collect())
+    }
+
+    /// Returns the offsets from the log start to the high watermark.
+    pub(super) async fn ranges(&self, leader: &BrokerConnection, places: &[Place]) -> Each<Range<i64>> {
+        let starts = self.list_offsets(leader, places, Bound::LogStart).await?;
+        let ends = self.list_offsets(leader, places, Bound::HighWatermark).await?;
+        Ok(starts.into_iter().zip(ends).map(|(start, end)| Ok(start?..end?)).collect())
+    }
+
+    /// Returns whole batches from the one that holds `offset` on; none at the high watermark.
+    pub(super) async fn read(
+        &self,
+        leader: &BrokerConnection,
+        place: &Place,
+        offset: i64,
+        max_bytes: i32,
+    ) -> Result<Vec<u8>, Error> {
+        let fetched = fetch_one(leader, place.fetch_from(offset), max_bytes, FETCH_WAIT_MS).await;
+        let bytes = fetched.context(self.name())?.map_err(|code| self.refusal(code))?.bytes;
+        Ok(batches::Run::of(&bytes)?.map_or_else(Vec::new, |run| run.bytes.to_vec()))
+    }
+
+    pub(super) async fn producers(
+        &self,
+        leader: &BrokerConnection,
+        place: &Place,
+    ) -> Result<Vec<ProducerState>, Error> {
+        let topic = TopicRequest {
+            name: place.name.topic.to_string().into(),
+            partition_indexes: vec![place.name.partition],
+        };
+        let mut response =
+            leader.call(&DescribeProducersRequest { topics: vec![topic] }).await.context(self.name())?;
+        let described = response
+            .topics
+            .pop()
+            .and_then(|mut topic| topic.partitions.pop())
+            .ok_or_else(|| self.silent())?;
+        self.check(described.error_code).map(|()| described.active_producers)
+    }
+
+    /// Returns the producers that have a transaction open.
+    pub(super) async fn open_producers(
+        &self,
+        leader: &BrokerConnection,
+        place: &Place,
+    ) -> Result<Vec<ProducerState>, Error> {
+        let mut producers = self.producers(leader, place).await?;
+        producers.retain(|producer| producer.current_txn_start_offset >= 0);
+        Ok(producers)
+    }
+
+    /// Returns the offsets from the log start to the log end, once all of them are committed.
+    pub(super) async fn probe(&self, leader: &BrokerConnection, places: &[Place]) -> Each<Range<i64>> {
+        let writes = places.iter().map(|place| (place, uncompressed(place, MirrorAction::Probe))).collect();
+        self.written(self.send_writes(leader, writes).await?).await
+    }
+
+    /// Changes one partition, and returns its offsets afterwards.
+    pub(super) async fn write(
+        &self,
+        leader: &BrokerConnection,
+        place: &Place,
+        action: MirrorAction<'_>,
+    ) -> Result<Range<i64>, Error> {
+        let sent = self.send_writes(leader, vec![(place, uncompressed(place, action))]).await?;
+        self.written(sent).await?.pop().ok_or_else(|| self.silent())?
+    }
+
+    /// Sends encoded [`MirrorWrite`]s.
+    pub(super) async fn send_writes(
+        &self,
+        leader: &BrokerConnection,
+        writes: Vec<(&Place, Vec<u8>)>,
+    ) -> Result<SentWrites, Error> {
+        let writes = writes.into_iter().map(|(place, bytes)| Write {
+            topic_id: place.topic_id,
+            partition: place.name.partition,
+            bytes,
+        });
+        let writes = writes.collect();
+        send_mirror_writes(leader, writes, self.commit_timeout_ms).await.context(self.name())
+    }
+
+    pub(super) async fn written(&self, sent: SentWrites) -> Each<Range<i64>> {
+        let explain = |code| match code {
+            ErrorCode::OFFSET_OUT_OF_RANGE => {
+                Error::new("the copy's end has moved; another mirror process writes to it")
+            }
+            code => self.refusal(code),
+        };
+        let outcomes = sent.outcomes().await.context(self.name())?;
+        Ok(outcomes.into_iter().map(|outcome| outcome.map_err(explain)).collect())
+    }
+
+    pub(super) fn check(&self, code: ErrorCode) -> Result<(), Error> {
+        code.check().map_err(|code| self.refusal(code))
+    }
+
+    fn refusal(&self, code: ErrorCode) -> Error {
+        Error::new(format!("{} answered {code}", self.name()))
+    }
+
+    pub(super) fn silent(&self) -> Error {
+        Error::new(format!("{} left the partition out of its answer", self.name()))
+    }
+}
+
+fn uncompressed(place: &Place, action: MirrorAction<'_>) -> Vec<u8> {
+    MirrorWrite { mirror_epoch: place.mirror_epoch, action }.encode(Compression::None.into())
+}
+
+impl Place {
+    pub(super) fn fetch_from(&self, offset: i64) -> FetchFrom<'_> {
+        FetchFrom { name: &self.name, topic_id: self.topic_id, leader_epoch: self.leader_epoch, offset }
+    }
+}
+
+/// Groups neighbouring partitions of one topic, and keeps their order.
+pub(super) fn by_topic<'p, P, T>(
+    partitions: impl Iterator<Item = (&'p Place, P)>,
+    topic: impl Fn(&Place, Vec<P>) -> T,
+) -> Vec<T> {
+    let mut groups: Vec<(&Place, Vec<P>)> = Vec::new();
+    for (place, partition) in partitions {
+        match groups.last_mut() {
+            Some((first, group)) if first.name.topic == place.name.topic => group.push(partition),
+            _ => groups.push((place, vec![partition])),
+        }
+    }
+    groups.into_iter().map(|(place, group)| topic(place, group)).collect()
+}

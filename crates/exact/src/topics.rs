@@ -1,0 +1,205 @@
+//! Carries out the plan for each topic, and keeps a lane running for each pair of leaders.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use klamm_client::{NewPartitions, NewTopic};
+use klamm_metadata::mirror_state::{MIRROR_STATE, MirrorRole, MirrorState};
+use klamm_protocol::ErrorCode;
+use tokio::time::{sleep, timeout};
+
+use super::Mirror;
+use super::error::{Context, Error};
+use super::lane::Lanes;
+use super::limits::SURVEY_PAUSE_MIN;
+use super::plan::Removals;
+use super::plan::{Pair, Step, Surveys};
+use super::site::{Survey, TopicView, lacks_exact_mirrors};
+
+/// Replicas of a copy where the source has fewer and the target has the brokers.
+const REPLICAS_MIN: usize = 3;
+
+impl Mirror {
+    pub(super) async fn follow_topics(self: &Arc<Self>, removals: Removals) -> Infallible {
+        let mut lanes = Lanes::new(removals);
+        loop {
+            self.progress.note("reading the topics", self.reconcile(&mut lanes, removals).await);
+            sleep(SURVEY_PAUSE_MIN).await;
+            let rest = self.flow.settings.topics_interval.saturating_sub(SURVEY_PAUSE_MIN);
+            let _ = timeout(rest, self.stale.notified()).await;
+        }
+    }
+
+    /// Reads the target first, so that a copy is not seen without the topic that it was made from.
+    pub(super) async fn surveys(&self) -> Result<Surveys, Error> {
+        let target = self.target.survey(&self.flow, None).await?;
+        let source = self.source.survey(&self.flow, None).await?;
+        if source.cluster_id == target.cluster_id {
+            let (a, b, id) = (&self.source.alias, &self.target.alias, source.cluster_id);
+            return Err(Error::new(format!(
+                "{a} and {b} both have the cluster id {id}; check their bootstrap.servers"
+            )));
+        }
+        Ok(Surveys { source, target })
+    }
+
+    async fn reconcile(self: &Arc<Self>, lanes: &mut Lanes, removals: Removals) -> Result<(), Error> {
+        let surveys = match self.surveys().await {
+            Ok(surveys) => surveys,
+            Err(error) => return self.drop_promoted(lanes).await.and(Err(error)),
+        };
+        self.witnesses.note(&surveys);
+        let steps = surveys.steps(self.flow.settings.is_enabled);
+        let copied =
+            steps.iter().filter_map(|(_, step)| if let Step::Copy(pair) = step { Some(*pair) } else { None });
+        lanes.assign(self, copied.flat_map(Pair::routes).collect());
+        for (name, step) in steps {
+            let is_routine = matches!(step, Step::Create(_) | Step::Copy(_));
+            let outcome = self.take_step(&surveys, step, removals).await;
+            if let Ok(Some(change)) = &outcome {
+                match is_routine {
+                    true => tracing::info!("{}: topic {name}: {change}", self.flow),
+                    false => tracing::warn!("{}: topic {name}: {change}", self.flow),
+                }
+                self.stale.notify_one();
+            }
+            self.progress.note(&subject(name), outcome.map(drop));
+        }
+        Ok(())
+    }
+
+    /// Stops trying to copy the topics that were promoted while the source is out of reach.
+    async fn drop_promoted(self: &Arc<Self>, lanes: &mut Lanes) -> Result<(), Error> {
+        let target = self.target.survey(&self.flow, None).await?;
+        let mut routes: Vec<_> = self.progress.all().into_iter().map(|(route, _)| route).collect();
+        routes.retain(|route| {
+            target.topics.get(&route.name().topic).is_none_or(|copy| copy.epoch() <= route.copy.mirror_epoch)
+        });
+        lanes.assign(self, routes);
+        Ok(())
+    }
+
+    /// Returns what was changed, for the log.
+    async fn take_step(
+        &self,
+        surveys: &Surveys,
+        step: Step<'_>,
+        removals: Removals,
+    ) -> Result<Option<&'static str>, Error> {
+        let (outcome, change) = match step {
+            Step::Leave => return Ok(None),
+            Step::Refuse(reason) => return Err(Error::new(reason)),
+            Step::Create(source) => (self.create_copy(surveys, source, false).await, "created its copy"),
+            Step::Delete(_) if removals == Removals::Ignored => return Ok(None),
+            Step::Delete(copy) => {
+                (self.delete_copy(surveys, copy).await, "deleted the copy of the deleted topic")
+            }
+            Step::FenceSource(pair) => {
+                (self.fence(surveys, pair, false).await, "fenced it, because its copy was promoted")
+            }
+            Step::Reverse(pair) => {
+                (self.set_role(surveys, pair, MirrorRole::Truncating).await, "reversing the direction")
+            }
+            Step::Truncate(pair) => {
+                (self.truncate(surveys, pair).await, "the copy agrees with its source again")
+            }
+            Step::Copy(pair) if pair.copy.topic.partitions.len() < pair.source.topic.partitions.len() => {
+                (self.add_partitions(pair.source).await, "added partitions to its copy")
+            }
+            Step::Copy(pair) if removals == Removals::Followed && self.needs_truncation(pair) => (
+                self.set_role(surveys, pair, MirrorRole::Truncating).await,
+                "following the source's truncation",
+            ),
+            Step::Copy(pair) if !self.owns(pair.copy) => {
+                (self.set_role(surveys, pair, MirrorRole::Copy).await, "noted the source's new alias")
+            }
+            Step::Copy(_) => return Ok(None),
+        };
+        outcome.map(|()| Some(change))
+    }
+
+    /// Whether a topic of the target belongs to this flow. The alias tells it even when the source is gone.
+    pub(super) fn owns(&self, copy: &TopicView) -> bool {
+        copy.state.as_ref().is_some_and(|state| state.peer_alias == self.source.alias)
+    }
+
+    fn needs_truncation(&self, pair: Pair<'_>) -> bool {
+        self.flow.settings.follows_truncation
+            && pair
+                .copy
+                .places()
+                .any(|place| self.progress.of(&place.name).is_some_and(|(_, it)| it.is_diverged))
+    }
+
+    pub(super) async fn set_role(
+        &self,
+        surveys: &Surveys,
+        pair: Pair<'_>,
+        role: MirrorRole,
+    ) -> Result<(), Error> {
+        let state = pair.source.as_peer(&self.source, &surveys.source, role, pair.next_epoch());
+        self.target.set_state(pair.copy.name(), &state).await
+    }
+
+    pub(super) async fn create_copy(
+        &self,
+        surveys: &Surveys,
+        source: &TopicView,
+        validate_only: bool,
+    ) -> Result<(), Error> {
+        let state = source.as_peer(&self.source, &surveys.source, MirrorRole::Copy, source.epoch() + 1);
+        let topic = NewTopic {
+            configs: self.configs_for_copy(source).await?,
+            ..self.shaped_like(source, &surveys.target)
+        };
+        if !validate_only {
+            self.copy_denials(&self.source, source.name(), source.name()).await?;
+        }
+        self.create(topic, &state, validate_only).await
+    }
+
+    pub(super) fn shaped_like(&self, model: &TopicView, target: &Survey) -> NewTopic {
+        let replicas =
+            model.topic.partitions.iter().map(|partition| partition.replicas.len()).min().unwrap_or(0);
+        let replicas = replicas.max(REPLICAS_MIN).min(target.brokers.len());
+        NewTopic {
+            partitions: Some(model.topic.partitions.len() as i32),
+            replication_factor: self.flow.settings.replication_factor.or(i16::try_from(replicas).ok()),
+            ..NewTopic::new(model.name())
+        }
+    }
+
+    /// Creates a topic on the target that is read-only from its first moment. One that exists is left alone.
+    pub(super) async fn create(
+        &self,
+        mut topic: NewTopic,
+        state: &MirrorState,
+        validate_only: bool,
+    ) -> Result<(), Error> {
+        let (site, name) = (self.target.name(), topic.name.clone());
+        topic.configs.insert(MIRROR_STATE.to_owned(), state.to_string());
+        let outcomes = self.target.admin.create_topics(&[topic], validate_only).await.context(&site)?;
+        let mut refusals = outcomes.into_iter().filter_map(|(_, outcome)| outcome.err());
+        let refusal = refusals.find(|refusal| refusal.code != ErrorCode::TOPIC_ALREADY_EXISTS);
+        match refusal.map_or(Ok(()), Err).context(format!("{site} refuses to create {name}")) {
+            Err(error) if lacks_exact_mirrors(&error) => {
+                Err(Error::new(format!("{site} has no exact mirrors; the target must be Klamm")))
+            }
+            outcome => outcome,
+        }
+    }
+
+    async fn add_partitions(&self, source: &TopicView) -> Result<(), Error> {
+        let wanted = NewPartitions { total: source.topic.partitions.len() as i32, assignment: None };
+        let topics = BTreeMap::from([(source.name().to_owned(), wanted)]);
+        let outcomes =
+            self.target.admin.create_partitions(&topics, false).await.context(self.target.name())?;
+        outcomes.into_iter().try_for_each(|(_, outcome)| outcome).context(self.target.name())
+    }
+}
+
+/// Returns the subject under which a topic's problems are noted.
+pub(super) fn subject(topic: &str) -> String {
+    format!("topic {topic}")
+}

@@ -1,0 +1,356 @@
+//! Compares both sides of a flow: every batch, the topics' settings, and the groups' offsets.
+//!
+//! Each batch of the source must be in the copy, byte for byte. There are three exceptions, and each is counted:
+//! - Each side compacts on its own, so a compacted topic may have records on one side only.
+//! - The copy's retention may have deleted a batch first.
+//! - A marker that ends no transaction is skipped: a fenced topic gets some, and a promotion writes its own.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::future::LocalBoxFuture;
+use futures_util::{StreamExt, stream};
+use klamm_client::TopicPartition;
+use klamm_records::AnyBatch;
+
+use super::Mirror;
+use super::compare::{Reader, RemoteLog, are_same};
+use super::error::{Context, Error};
+use super::plan::Surveys;
+use super::requests::Bound;
+use super::site::describe;
+use super::site::{Place, all_of};
+use super::topic_configs::Configs;
+
+/// Each holds up to two fetches in memory.
+const PARTITIONS_AT_ONCE: usize = 8;
+/// The bytes of a batch up to and with its leader epoch, which is the target's in a copy.
+const STAMP_BYTES: usize = 16;
+
+/// The result of a comparison.
+#[derive(Debug, Default, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Comparison {
+    /// The topics that were compared.
+    pub topics: u64,
+    /// Their partitions.
+    pub partitions: u64,
+    /// The records that are the same on both sides.
+    pub records: u64,
+    /// The bytes of their batches.
+    pub bytes: u64,
+    /// Batches of the source that the copy has compacted further, or deleted by its retention.
+    pub cleaned_batches: u64,
+    /// The groups whose offsets were compared.
+    pub groups: u64,
+    /// The groups that are further in the target, because they read there.
+    pub advanced_groups: Vec<String>,
+    /// A sentence for each thing that the target lacks or has otherwise; none if it has all.
+    pub differences: Vec<String>,
+}
+
+/// The settings by which a copy may lack records of its source.
+#[derive(Clone, Copy)]
+struct Cleaning {
+    is_compacted: bool,
+    /// Retention may have deleted the batches up to this time.
+    expired_until_ms: i64,
+}
+
+impl Mirror {
+    /// Compares the source with the target, or only the `last` offsets of each partition. `progress` gets the
+    /// partitions that are done and their total. It works before and after a promotion.
+    #[inline(never)]
+    pub fn compare<'a>(
+        &'a self,
+        last: Option<i64>,
+        progress: &'a mut dyn FnMut(u64, usize),
+    ) -> LocalBoxFuture<'a, Result<Comparison, Error>> {
+        Box::pin(async move {
+            let (surveys, mut comparison) = (self.surveys().await?, Comparison::default());
+            let pairs = self.compare_topics(&surveys, &mut comparison).await?;
+            let (total, mut ends) = (pairs.len(), BTreeMap::new());
+            let compared = stream::iter(&pairs).map(|(source, copy, cleaning)| async move {
+                (&source.name, self.compare_partition(source, copy, *cleaning, last).await)
+            });
+            let mut compared = compared.buffer_unordered(PARTITIONS_AT_ONCE);
+            while let Some((name, outcome)) = compared.next().await {
+                let (part, copy_end) = outcome.context(format!("{name} cannot be compared"))?;
+                comparison.partitions += 1;
+                comparison.records += part.records;
+                comparison.bytes += part.bytes;
+                comparison.cleaned_batches += part.cleaned_batches;
+                comparison.differences.extend(part.differences.iter().map(|it| format!("{name}: {it}")));
+                ends.insert(name.clone(), copy_end);
+                progress(comparison.partitions, total);
+            }
+            let sources: Vec<_> = pairs.iter().map(|(source, ..)| source.clone()).collect();
+            self.compare_groups(&surveys, &sources, &ends, &mut comparison).await?;
+            comparison.differences.sort();
+            Ok(comparison)
+        })
+    }
+
+    /// Returns the partitions that both sides have.
+    async fn compare_topics(
+        &self,
+        surveys: &Surveys,
+        comparison: &mut Comparison,
+    ) -> Result<Vec<(Place, Place, Cleaning)>, Error> {
+        let differences = &mut comparison.differences;
+        differences
+            .extend(surveys.source.unreadable.iter().map(|(name, error)| format!("topic {name}: {error}")));
+        let names: Vec<&str> = surveys.source.topics.keys().map(|name| &**name).collect();
+        let (sources, copies) = (
+            describe(&self.source, None, &names, None).await?,
+            describe(&self.target, None, &names, None).await?,
+        );
+        let mut pairs = Vec::new();
+        for name in names {
+            let pair = surveys.target.topics.get(name).and_then(|copy| surveys.pair(copy));
+            let (Some(pair), Some(Ok(source)), Some(Ok(copy))) = (pair, sources.get(name), copies.get(name))
+            else {
+                differences.push(format!("topic {name} has no copy"));
+                continue;
+            };
+            comparison.topics += 1;
+            let (wanted, present) = (pair.source.topic.partitions.len(), pair.copy.topic.partitions.len());
+            differences.extend(
+                (wanted != present)
+                    .then(|| format!("topic {name} has {wanted} partitions, and its copy {present}")),
+            );
+            for (setting, value) in self.wanted_configs(source) {
+                let copied = copy.get(&setting).map_or("nothing", |it| &it.value);
+                differences.extend(
+                    (copied != value)
+                        .then(|| format!("topic {name} has {setting}={value}, and its copy {copied}")),
+                );
+            }
+            let cleaning = Cleaning {
+                is_compacted: pair.source.is_compacted(),
+                expired_until_ms: expired_until_ms(copy, self.now_ms()),
+            };
+            pairs.extend(
+                pair.source.places().zip(pair.copy.places()).map(|(source, copy)| (source, copy, cleaning)),
+            );
+        }
+        Ok(pairs)
+    }
+
+    /// Returns the partition's part of the comparison, and the end of its copy. It stops at the first difference.
+    async fn compare_partition(
+        &self,
+        source: &Place,
+        copy: &Place,
+        cleaning: Cleaning,
+        last: Option<i64>,
+    ) -> Result<(Comparison, i64), Error> {
+        let (leader, copy_leader) =
+            (self.source.leader_of(source).await?, self.target.leader_of(copy).await?);
+        let offsets = self.source.ranges(&leader, std::slice::from_ref(source)).await?.remove(0)?;
+        let copied = self.target.ranges(&copy_leader, std::slice::from_ref(copy)).await?.remove(0)?;
+        let start = last.map_or(offsets.start, |count| offsets.start.max(offsets.end.saturating_sub(count)));
+        let source =
+            RemoteLog { site: &self.source, leader: &leader, place: source, offsets: start..offsets.end };
+        let copy = RemoteLog {
+            site: &self.target,
+            leader: &copy_leader,
+            place: copy,
+            offsets: start.max(copied.start)..copied.end,
+        };
+        let (mut theirs, mut ours) =
+            (Reader::new(&source, source.offsets.clone()), Reader::new(&copy, copy.offsets.clone()));
+        let mut walk =
+            Walk { cleaning, copy_start: copied.start, open: BTreeSet::new(), result: Comparison::default() };
+        while let Some(their) = theirs.peek().await?.filter(|_| walk.result.differences.is_empty()) {
+            match walk.step(&their, ours.peek().await?.as_ref()).context("a compared batch is damaged")? {
+                Next::Source => theirs.advance(),
+                Next::Copy => ours.advance(),
+                Next::Both => [&mut theirs, &mut ours].into_iter().for_each(Reader::advance),
+            }
+        }
+        Ok((walk.result, copied.end))
+    }
+
+    async fn compare_groups(
+        &self,
+        surveys: &Surveys,
+        sources: &[Place],
+        ends: &BTreeMap<TopicPartition, i64>,
+        comparison: &mut Comparison,
+    ) -> Result<(), Error> {
+        let source_ends = all_of(self.source.bounds(sources, Bound::HighWatermark).await)?;
+        let copies = self.target.groups(&surveys.target.brokers, false).await?;
+        let copies: BTreeMap<_, _> = copies.into_iter().map(|group| (group.name, group.offsets)).collect();
+        for mut group in self.source.groups(&surveys.source.brokers, false).await? {
+            group.offsets.retain(|name, _| ends.contains_key(name));
+            if group.offsets.is_empty() || !self.flow.groups.allows(&group.name) {
+                continue;
+            }
+            comparison.groups += 1;
+            for (name, committed) in &group.offsets {
+                // An offset is never copied beyond the end of the copy.
+                let wanted = committed.offset.min(ends[name]).min(source_ends[name]);
+                match copies.get(&group.name).and_then(|offsets| offsets.get(name)).map(|it| it.offset) {
+                    Some(copied) if copied > committed.offset => {
+                        comparison.advanced_groups.push(group.name.clone())
+                    }
+                    Some(copied) if copied >= wanted => {}
+                    copied => comparison.differences.push(format!(
+                        "group {} is at {} of {name}, and in the target at {}",
+                        group.name,
+                        committed.offset,
+                        copied.map_or_else(|| "none".to_owned(), |it| it.to_string())
+                    )),
+                }
+            }
+        }
+        comparison.advanced_groups.dedup();
+        Ok(())
+    }
+}
+
+fn expired_until_ms(configs: &Configs, now_ms: i64) -> i64 {
+    let limit = |name: &str| configs.get(name)?.value.parse::<i64>().ok().filter(|limit| *limit >= 0);
+    match (limit("retention.bytes"), limit("retention.ms")) {
+        (Some(_), _) => i64::MAX,
+        (None, ms) => ms.map_or(i64::MIN, |ms| now_ms.saturating_sub(ms)),
+    }
+}
+
+/// The comparison of one partition, batch by batch.
+struct Walk {
+    cleaning: Cleaning,
+    copy_start: i64,
+    /// The producers whose transactions have records and no marker so far.
+    open: BTreeSet<i64>,
+    result: Comparison,
+}
+
+/// The sides whose batch is done.
+#[derive(Debug, PartialEq)]
+enum Next {
+    Source,
+    Copy,
+    Both,
+}
+
+impl Walk {
+    fn step(
+        &mut self,
+        their: &AnyBatch<'_>,
+        our: Option<&AnyBatch<'_>>,
+    ) -> Result<Next, klamm_records::RecordError> {
+        let header = if let AnyBatch::V2(batch) = their { Some(*batch.header()) } else { None };
+        let marker = header.filter(|it| it.attributes.is_control());
+        if records(their) == 0 && !marker.is_some_and(|it| self.open.contains(&it.producer_id)) {
+            return Ok(Next::Source);
+        }
+        let offset = their.last_offset();
+        if let Some(our) = our.filter(|our| our.last_offset() < offset) {
+            if records(our) > 0 && !self.cleaning.is_compacted {
+                self.result
+                    .differences
+                    .push(format!("only the copy has a batch that ends at offset {}", our.last_offset()));
+            }
+            return Ok(Next::Copy);
+        }
+        if let Some(header) = header.filter(|it| it.attributes.is_transactional()) {
+            if marker.is_some() {
+                self.open.remove(&header.producer_id)
+            } else {
+                self.open.insert(header.producer_id)
+            };
+        }
+        let difference = match our.filter(|our| our.last_offset() == offset) {
+            Some(our) if our.bytes().get(STAMP_BYTES..) == their.bytes().get(STAMP_BYTES..) => {
+                self.result.records += records(their);
+                self.result.bytes += their.bytes().len() as u64;
+                return Ok(Next::Both);
+            }
+            Some(our) if self.cleaning.is_compacted && are_same(our, their)? != Some(false) => None,
+            Some(_) => Some(format!("the batches that end at offset {offset} differ")),
+            None if offset < self.copy_start && their.max_timestamp() <= self.cleaning.expired_until_ms => {
+                None
+            }
+            None if offset >= self.copy_start && our.is_some() && self.cleaning.is_compacted => None,
+            None => Some(format!("the copy lacks the batch that ends at offset {offset}")),
+        };
+        self.result.cleaned_batches += u64::from(difference.is_none());
+        self.result.differences.extend(difference);
+        Ok(Next::Source)
+    }
+}
+
+/// Returns the number of records that are no markers. A batch of an old format counts as one.
+fn records(batch: &AnyBatch<'_>) -> u64 {
+    match batch {
+        AnyBatch::V2(batch) if batch.header().attributes.is_control() => 0,
+        AnyBatch::V2(batch) => batch.header().count.max(0) as u64,
+        AnyBatch::Legacy(_) => 1,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use klamm_records::{BatchBuilder, EndTxnMarker, NewRecord};
+
+    use super::*;
+
+    /// One batch for each letter, at its position: `+` and `!` commit and abort, `T` is in a transaction, `.` is a gap.
+    fn log(letters: &str) -> Vec<Vec<u8>> {
+        let batch = |(letter, offset): (u8, i64)| {
+            if let b'+' | b'!' = letter {
+                let mut marker =
+                    EndTxnMarker { committed: letter == b'+', coordinator_epoch: 0 }.to_batch(1, 0, 5);
+                marker.stamp(offset, 0);
+                return marker.into_bytes();
+            }
+            let mut builder = BatchBuilder::new(offset);
+            builder.append(&NewRecord { timestamp: offset, value: Some(&[letter]), ..Default::default() });
+            let mut bytes = builder.build();
+            if letter == b'T' {
+                // The attributes' flag for transactions, and the producer id 1.
+                bytes[22] |= 0x10;
+                bytes[43..51].copy_from_slice(&1i64.to_be_bytes());
+            }
+            bytes
+        };
+        letters.bytes().zip(0..).filter(|(letter, _)| *letter != b'.').map(batch).collect()
+    }
+
+    #[test]
+    fn only_compaction_retention_and_idle_markers_excuse_a_difference() {
+        let table = [
+            ("abc", "abcd", false, ""),
+            ("ab!", "abx", false, ""),
+            ("abc", "axc", false, "end at offset 1 differ"),
+            ("abc", "a.c", false, "lacks the batch that ends at offset 1"),
+            ("a.c", "abc", false, "only the copy"),
+            ("abc", "ab", true, "lacks the batch that ends at offset 2"),
+            ("abc", "a.c", true, ""),
+            ("abc", "axc", true, "differ"),
+            ("abc", ".bc", false, ""),
+            ("abc", "..c", false, "lacks the batch that ends at offset 1"),
+            ("T+", "T+!", false, ""),
+            ("T+", "T!", false, "differ"),
+            ("T+", "T", false, "lacks"),
+        ];
+        for (source, copy, is_compacted, expected) in table {
+            let (cleaning, copy_start) =
+                (Cleaning { is_compacted, expired_until_ms: 0 }, copy.find(|c| c != '.').unwrap() as i64);
+            let mut walk =
+                Walk { cleaning, copy_start, open: BTreeSet::new(), result: Comparison::default() };
+            let (theirs, ours, mut at) = (log(source), log(copy), (0, 0));
+            while at.0 < theirs.len() && walk.result.differences.is_empty() {
+                let our = ours.get(at.1).map(|bytes| AnyBatch::parse(bytes).unwrap());
+                let next = walk.step(&AnyBatch::parse(&theirs[at.0]).unwrap(), our.as_ref()).unwrap();
+                at = (at.0 + usize::from(next != Next::Copy), at.1 + usize::from(next != Next::Source));
+            }
+            let found = walk.result.differences.concat();
+            assert!(
+                found.contains(expected) && found.is_empty() == expected.is_empty(),
+                "{source} and {copy}: {found}"
+            );
+        }
+    }
+}

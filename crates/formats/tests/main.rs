@@ -1,0 +1,4 @@
+//! The tests of the formats.
+
+mod avro;
+mod json;

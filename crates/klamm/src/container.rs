@@ -1,0 +1,87 @@
+//! `klamm container`: the entry command and the health check of an image that stands in for Kafka's.
+
+use std::path::PathBuf;
+use std::time::Instant;
+
+use clap::{Args, Subcommand};
+use klamm_broker::InitialController;
+use klamm_config::load::Options;
+use klamm_node::container::ImageStart;
+use klamm_node::process::supervisor;
+
+use crate::failure::{Failure, note};
+use crate::output::Output;
+use crate::{format, kafka_tools, start};
+
+const EXAMPLES: &str = "\
+Examples:
+  # one node for clients on localhost:9092, data in /var/lib/kafka/data
+  klamm container start
+  KAFKA_NUM_PARTITIONS=3 klamm container start
+
+It reads the variables and mounted files of apache/kafka, bitnami/kafka and
+confluentinc/cp-kafka. Outside an image, use klamm start --from-env.";
+
+/// Be the entry command and the health check of a container image
+#[derive(Debug, Subcommand)]
+pub(crate) enum ContainerCommand {
+    Start(Start),
+    /// End with 0 if this container's node is ready, whatever its listeners' security
+    Health,
+    /// Print the paths that an image links to this binary, which then acts as Kafka's scripts
+    Links,
+}
+
+/// Run a node from KAFKA_* variables; the first start formats its data folders
+#[derive(Args, Debug)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Start {
+    /// A Kafka server.properties, instead of a mounted one; variables count over it
+    #[arg(short, long, value_name = "FILE")]
+    config: Option<PathBuf>,
+
+    /// A setting that counts over the variables, several times if need be
+    #[arg(short, long, value_name = "NAME=VALUE")]
+    set: Vec<String>,
+
+    /// The first voters of a new cluster, as klamm format takes them
+    #[arg(long, value_name = "ID@HOST:PORT:DIRECTORY,…", value_delimiter = ',')]
+    initial_controllers: Vec<InitialController>,
+
+    /// A SCRAM user that a new cluster begins with, as klamm format takes it; @FILE reads one from each line
+    #[arg(long, value_name = "USER")]
+    add_scram: Vec<String>,
+
+    /// The folder below which the images' paths are looked for
+    #[arg(long, hide = true, default_value = "/")]
+    root: PathBuf,
+}
+
+impl ContainerCommand {
+    pub(crate) fn run(&self) -> Result<(), Failure> {
+        match self {
+            Self::Start(command) => command.run(),
+            Self::Health => Ok(supervisor::check_health()?),
+            Self::Links => {
+                let mut output = Output::stdout();
+                kafka_tools::links().iter().try_for_each(|path| output.line(path))?;
+                output.flush()
+            }
+        }
+    }
+}
+
+impl Start {
+    fn run(&self) -> Result<(), Failure> {
+        let began = Instant::now();
+        let options = Options { file: self.config.clone(), set: self.set.clone(), ..Options::default() };
+        // Reading may start the process again, and a file of users may be a pipe that is read only once.
+        let image = ImageStart::read(options, &self.root)?;
+        let loaded = image.prepare(format::initial_users(&self.add_scram)?, &self.initial_controllers)?;
+        start::run_node(loaded, crate::signals::asked_to_stop_or(None), move |server| {
+            start::tell_ready(server, began);
+            // Scripts and Testcontainers wait for one of these phrases of Kafka's in a container's log.
+            note("Kafka Server started (Transitioning from RECOVERY to RUNNING)");
+        })
+    }
+}

@@ -1,0 +1,147 @@
+//! Formats a node's folders at its first start. A folder that holds anything of a node is never formatted.
+
+use std::path::{Path, PathBuf};
+
+use base64::Engine;
+use base64::alphabet::URL_SAFE;
+use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
+use klamm_broker::{FormatOptions, InitialControllers};
+use klamm_config::NodeConfig;
+use klamm_log::disk::RealDisk;
+use klamm_log::{MetaProperties, parse_folder_name};
+
+use super::plan::Plan;
+use crate::error::Error;
+use crate::ids::random_uuid;
+use crate::notices::note;
+use crate::process;
+
+const ID_VARIABLES: [&str; 3] = ["CLUSTER_ID", "KAFKA_CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"];
+/// The id of Apache's image. Compose files of several nodes without `CLUSTER_ID` rely on it.
+const APACHES_ID: &str = "5L6g3nShT-eMCtK--X86sw";
+const METADATA_LOG: &str = "__cluster_metadata-0";
+
+/// Returns the log directories and the metadata directory.
+pub(super) fn folders(node: &NodeConfig) -> Vec<PathBuf> {
+    let own = Some(&node.metadata_log_dir).filter(|folder| !node.log_dirs.contains(folder));
+    node.log_dirs.iter().chain(own).cloned().collect()
+}
+
+pub(super) fn format_if_new(plan: &Plan, node: &NodeConfig) -> Result<(), Error> {
+    let folders = folders(node);
+    let given = ID_VARIABLES.iter().find_map(|name| Some((*name, plan.variables.get(name)?.trim())));
+    for folder in &folders {
+        if let (Ok(Some(meta)), Some(given)) = (MetaProperties::read(&RealDisk, folder), given) {
+            check_id(plan, folder, &meta.cluster_id, given)?;
+        }
+    }
+    let skips = plan.variables.get("KAFKA_SKIP_KRAFT_STORAGE_INIT").map(str::to_lowercase);
+    let skips = matches!(skips.as_deref(), Some("true" | "yes" | "1"));
+    // The start has the checks for folders in use, and says what is wrong with them.
+    if folders.iter().any(|folder| is_in_use(folder)) || skips {
+        return Ok(());
+    }
+    let controllers = controllers(plan, node);
+    let is_only_voter = controllers == InitialControllers::Standalone || node.voters.len() == 1;
+    let cluster_id = match given {
+        Some((_, id)) => id.to_owned(),
+        None if plan.is_image && !plan.is_bitnami => APACHES_ID.to_owned(),
+        None if is_only_voter && node.roles.controller => random_uuid().to_string(),
+        None => {
+            return Err(Error::new(
+                "set CLUSTER_ID to the same id on all nodes; klamm random-uuid makes one",
+            ));
+        }
+    };
+    if controllers == InitialControllers::Nobody {
+        note("this controller joins a running quorum; a new quorum needs KAFKA_INITIAL_CONTROLLERS");
+    }
+    let features = Default::default();
+    let options =
+        FormatOptions { cluster_id, controllers, release_version: None, features, ignore_formatted: false };
+    for directory in process::format(node, &options, &plan.users)? {
+        note(&format!("formatted {} for cluster {}", directory.path.display(), options.cluster_id));
+    }
+    Ok(())
+}
+
+fn check_id(plan: &Plan, folder: &Path, stored: &str, (variable, given): (&str, &str)) -> Result<(), Error> {
+    if is_same_id(stored, given) {
+        return Ok(());
+    }
+    let mismatch = format!("{} belongs to cluster {stored}, and {variable} is {given}", folder.display());
+    if plan.is_bitnami {
+        tracing::warn!("{mismatch}; the stored id counts, as in Bitnami's image");
+        return Ok(());
+    }
+    Err(Error::new(format!("{mismatch}; set the stored id, or mount another volume")))
+}
+
+/// Kafka 3 stores an id after decoding it, which clears the spare bits of its last character.
+fn is_same_id(one: &str, other: &str) -> bool {
+    let lenient = GeneralPurpose::new(&URL_SAFE, NO_PAD.with_decode_allow_trailing_bits(true));
+    let bytes = |id: &str| lenient.decode(id.trim_end_matches('=')).ok();
+    one == other || bytes(one).is_some_and(|one| Some(one) == bytes(other))
+}
+
+/// A metadata log without a segment is the rest of a formatting that was interrupted.
+fn is_in_use(folder: &Path) -> bool {
+    let names = |folder: &Path| -> Vec<String> {
+        let entries = folder.read_dir().into_iter().flatten().flatten();
+        entries.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect()
+    };
+    names(folder).iter().any(|name| match name.as_str() {
+        "meta.properties" => true,
+        METADATA_LOG => names(&folder.join(name)).iter().any(|file| file.ends_with(".log")),
+        _ => parse_folder_name(name).is_some(),
+    })
+}
+
+fn controllers(plan: &Plan, node: &NodeConfig) -> InitialControllers {
+    if !node.roles.controller || !node.voters.is_empty() && plan.initial_controllers.is_empty() {
+        return InitialControllers::Configured;
+    }
+    if !plan.initial_controllers.is_empty() {
+        return InitialControllers::Named(plan.initial_controllers.clone());
+    }
+    let named = node.advertised_controller_listeners.iter().chain(&node.controller_listeners);
+    let system = rustix::system::uname();
+    let mut hosts: Vec<&str> = named.filter_map(|listener| listener.host.as_deref()).collect();
+    hosts.extend(node.advertised_broker_listeners.iter().filter_map(|listener| listener.host.as_deref()));
+    hosts.extend(["localhost", "127.0.0.1", "::1"].into_iter().chain(system.nodename().to_str()));
+    let is_alone = node.bootstrap_servers.iter().all(|server| {
+        hosts.contains(&server.host.as_str())
+            && node.controller_listeners.iter().any(|it| it.port == server.port)
+    });
+    if is_alone { InitialControllers::Standalone } else { InitialControllers::Nobody }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_id_equals_the_form_that_kafka_3_stored() {
+        assert!(is_same_id("abcdefghijklmnopqrstug", "abcdefghijklmnopqrstuv"));
+        assert!(is_same_id("not base 64", "not base 64"));
+        assert!(!is_same_id("abcdefghijklmnopqrstuA", "abcdefghijklmnopqrstuv"));
+        assert!(!is_same_id("not base 64", "nor is this"));
+    }
+
+    #[test]
+    fn a_folder_with_partitions_or_metadata_is_in_use() {
+        let table = [
+            ("lost+found/x", false),
+            ("__cluster_metadata-0/00000000000000000000-0000000000.checkpoint", false),
+            ("__cluster_metadata-0/00000000000000000000.log", true),
+            ("orders-0/x", true),
+            ("meta.properties", true),
+        ];
+        for (file, expected) in table {
+            let folder = tempfile::tempdir().unwrap();
+            std::fs::create_dir_all(folder.path().join(file).parent().unwrap()).unwrap();
+            std::fs::write(folder.path().join(file), "").unwrap();
+            assert_eq!(is_in_use(folder.path()), expected, "{file}");
+        }
+    }
+}

@@ -1,0 +1,281 @@
+//! From variables, mounted files and flags to a node's settings, with the defaults of Kafka's images.
+//!
+//! Flags count over variables, variables over the file, and the file over defaults. Messages about a setting name
+//! the variable that made it.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use klamm_broker::InitialController;
+use klamm_config::load::{Loaded, Note, Options, Origin, Problem, load};
+use klamm_config::properties;
+use klamm_security::InitialUser;
+
+use super::bitnami;
+use super::variables::{Made, Variables, read_secret};
+use super::volumes::{self, Mounts};
+use crate::error::{Context, Error};
+use crate::process::keytab;
+
+const DEFAULT: &str = "default";
+const MOUNTED_FILE: &str = "mnt/shared/config/server.properties";
+const SECRETS: &str = "etc/kafka/secrets";
+
+/// The sample settings of Kafka have these. Bitnami's image always begins with them, Apache's without variables.
+pub(super) const ONE_REPLICA: [&str; 5] = [
+    "offsets.topic.replication.factor",
+    "share.coordinator.state.topic.min.isr",
+    "share.coordinator.state.topic.replication.factor",
+    "transaction.state.log.min.isr",
+    "transaction.state.log.replication.factor",
+];
+
+/// A node's settings while they are put together, and what its first start formats.
+pub(super) struct Plan {
+    pub(super) variables: Variables,
+    /// The images' paths are below this folder.
+    pub(super) root: PathBuf,
+    pub(super) is_bitnami: bool,
+    pub(super) is_image: bool,
+    pub(super) users: Vec<InitialUser>,
+    pub(super) initial_controllers: Vec<InitialController>,
+    pub(super) warnings: Vec<String>,
+    options: Options,
+    in_file: BTreeMap<String, String>,
+    made: BTreeMap<String, Made>,
+}
+
+impl Plan {
+    pub(super) fn new(variables: Variables, options: Options, root: &Path) -> Result<Self, Error> {
+        if let Some(name) = variables.names().find(|name| name.ends_with("_COMMAND")) {
+            let setting = name.trim_end_matches("_COMMAND");
+            return Err(Error::new(format!("{name} is a shell command, and Klamm runs none; set {setting}")));
+        }
+        let list = variables.get("KAFKA_INITIAL_CONTROLLERS").into_iter().flat_map(|list| list.split(','));
+        let initial_controllers: Result<_, _> =
+            list.map(|text| text.trim().parse::<InitialController>()).collect();
+        let mut plan = Self {
+            initial_controllers: initial_controllers.context(|| "KAFKA_INITIAL_CONTROLLERS".to_owned())?,
+            is_bitnami: bitnami::is_meant(&variables),
+            made: variables.settings(),
+            in_file: options.file.as_deref().map(read_file).transpose()?.unwrap_or_default(),
+            root: root.to_owned(),
+            is_image: false,
+            users: Vec::new(),
+            warnings: Vec::new(),
+            variables,
+            options,
+        };
+        // Compose files that share variables between nodes leave this one empty for controllers.
+        plan.made.retain(|name, made| name != "advertised.listeners" || !made.value.is_empty());
+        let of_java = plan.variables.of_java().join(", ");
+        if !of_java.is_empty() {
+            plan.warnings.push(format!("Klamm has no JVM, JMX or Log4j for these to tune: {of_java}"));
+        }
+        bitnami::take_client_auth(&mut plan);
+        plan.read_secret_files()?;
+        if plan.is_bitnami {
+            bitnami::complete(&mut plan)?;
+        } else {
+            plan.warnings.extend(bitnami::unread(&plan.variables));
+        }
+        Ok(plan)
+    }
+
+    /// Adds the mounted file, and the images' folders and listeners.
+    pub(super) fn complete_for_image(&mut self, mounts: &Mounts) -> Result<(), Error> {
+        self.is_image = true;
+        self.take_mounted_file()?;
+        self.warnings.extend(bitnami::unrun_scripts(&self.root));
+        if self.get("log.dirs").or(self.get("log.dir")).is_none() {
+            let folder = volumes::data_folder(self.is_bitnami, mounts, &self.root);
+            self.default("log.dirs", &folder.to_string_lossy());
+        }
+        let controllers = self.get("controller.listener.names").unwrap_or("CONTROLLER").to_owned();
+        let is_alone = self.get("process.roles").is_none();
+        if let Some(advertised) = self.get("advertised.listeners") {
+            let mut listeners: Vec<_> = advertised.split(',').map(on_all_addresses).collect();
+            if is_alone && !advertised.contains(&format!("{controllers}://")) {
+                // This listener asks for no login, whatever the others do, and a node of its own dials it here.
+                let quorum =
+                    self.get("controller.quorum.voters").or(self.get("controller.quorum.bootstrap.servers"));
+                let host = if quorum.is_none() { "localhost" } else { "" };
+                listeners.push(format!("{controllers}://{host}:9093"));
+            }
+            self.default("listeners", &listeners.join(","));
+        }
+        if is_alone && self.get("zookeeper.connect").is_none() {
+            self.stand_alone(&controllers);
+        }
+        Ok(())
+    }
+
+    /// Returns the JAAS file that is mounted for Bitnami's image, unless `KAFKA_OPTS` names one.
+    pub(super) fn jaas_file(&self) -> Option<PathBuf> {
+        let is_named = std::env::var("KAFKA_OPTS").is_ok_and(|it| it.contains(bitnami::JAAS_PROPERTY));
+        bitnami::mounted(self, bitnami::JAAS_FILE).filter(|_| !is_named)
+    }
+
+    /// Returns a setting as it stands so far; `None` if it is unset or empty.
+    pub(super) fn get(&self, name: &str) -> Option<&str> {
+        let flags = self.options.set.iter().rev().filter_map(|text| text.split_once('='));
+        let flag = flags.filter(|(given, _)| given.trim() == name).map(|(_, value)| value).next();
+        let made =
+            || self.made.get(name).map(|made| &made.value).or(self.in_file.get(name)).map(String::as_str);
+        flag.or_else(made).map(str::trim).filter(|value| !value.is_empty())
+    }
+
+    pub(super) fn default(&mut self, name: &str, value: &str) {
+        self.put_missing(name, value, DEFAULT);
+    }
+
+    pub(super) fn put_missing(&mut self, name: &str, value: &str, origin: &str) {
+        if self.get(name).is_none() {
+            self.made.insert(name.to_owned(), Made { value: value.to_owned(), origin: origin.to_owned() });
+        }
+    }
+
+    /// Checks the settings, and logs what has no effect.
+    pub(super) fn load(&self) -> Result<Loaded, Error> {
+        self.refuse_zookeeper()?;
+        let is_flagged = |name: &str| self.options.data.is_some() && name.starts_with("log.dir");
+        let made = self.made.iter().filter(|(name, _)| !is_flagged(name));
+        let set = made.map(|(name, made)| format!("{name}={}", made.value)).chain(self.options.set.clone());
+        let mut loaded =
+            load(&Options { set: set.collect(), ..self.options.clone() }).map_err(|mut error| {
+                for problem in &mut error.problems {
+                    match problem {
+                        Problem::Unknown { origin, name, .. } | Problem::Unresolved { origin, name, .. } => {
+                            self.name_variable(origin, name);
+                        }
+                        Problem::Value { origin, error } => self.name_variable(origin, &error.name),
+                        _ => {}
+                    }
+                }
+                Error::from(error)
+            })?;
+        keytab::adopt(&loaded, self.options.file.as_deref())?;
+        self.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+        for warning in &mut loaded.warnings {
+            self.name_variable(&mut warning.origin, &warning.name);
+            if warning.origin != Origin::Flag(DEFAULT) || warning.note != Note::Moot {
+                tracing::warn!("{warning}");
+            }
+        }
+        Ok(loaded)
+    }
+
+    fn name_variable(&self, origin: &mut Origin, name: &str) {
+        let is_flag = |text: &String| text.split_once('=').is_some_and(|(given, _)| given.trim() == name);
+        if let Some(made) = self.made.get(name).filter(|_| !self.options.set.iter().any(is_flag)) {
+            // An origin is a static text. These few bytes are leaked once, at the start.
+            *origin = Origin::Flag(made.origin.clone().leak());
+        }
+    }
+
+    /// With `process.roles` and without a migration, Kafka passes over `zookeeper.connect` as well.
+    fn refuse_zookeeper(&self) -> Result<(), Error> {
+        let is_off = |value: &str| matches!(value.to_lowercase().as_str(), "no" | "false" | "0");
+        let migrates = self.get("zookeeper.metadata.migration.enable").is_some_and(|value| !is_off(value));
+        let has_no_roles = self.get("process.roles").is_none();
+        let origin = match self.made.get("zookeeper.connect") {
+            _ if self.variables.get("KAFKA_ENABLE_KRAFT").is_some_and(is_off) => "KAFKA_ENABLE_KRAFT",
+            _ if self.get("zookeeper.connect").is_none() || !(has_no_roles || migrates) => return Ok(()),
+            Some(made) => &made.origin,
+            None => "zookeeper.connect",
+        };
+        Err(Error::new(format!(
+            "{origin} asks for ZooKeeper, and Klamm has only KRaft, as Kafka 4 has. For a new cluster, remove the \
+             ZooKeeper settings and set process.roles. Migrate a cluster with data to KRaft with Kafka 3.9 first"
+        )))
+    }
+
+    fn take_mounted_file(&mut self) -> Result<(), Error> {
+        if self.options.file.is_some() {
+            return Ok(());
+        }
+        let of_bitnami = bitnami::mounted(self, "server.properties");
+        let of_apache = Some(self.root.join(MOUNTED_FILE)).filter(|file| file.exists());
+        let Some(file) = of_bitnami.clone().or(of_apache) else { return Ok(()) };
+        if of_bitnami.is_some() {
+            let made = self.variables.settings();
+            let unread: Vec<_> = made.values().map(|made| made.origin.as_str()).collect();
+            if !unread.is_empty() {
+                let (file, unread) = (file.display(), unread.join(", "));
+                self.warnings.push(format!(
+                    "{file} is mounted, so as in Bitnami's image these are not read: {unread}"
+                ));
+            }
+            self.is_bitnami = true;
+            self.made.clear();
+            self.users.clear();
+        }
+        self.in_file = read_file(&file)?;
+        self.made.retain(|name, made| made.origin != DEFAULT || !self.in_file.contains_key(name));
+        self.options.file = Some(file);
+        Ok(())
+    }
+
+    /// A node without roles is broker and controller of its own, for clients on the container's host.
+    fn stand_alone(&mut self, controllers: &str) {
+        if self.get("listeners").is_none() {
+            self.default("listeners", &format!("PLAINTEXT://:9092,{controllers}://:9093"));
+            self.default("advertised.listeners", "PLAINTEXT://localhost:9092");
+        }
+        let own = self.get("listeners").into_iter().flat_map(|list| list.split(','));
+        let mut own = own.filter_map(|listener| listener.trim().strip_prefix(&format!("{controllers}://")));
+        let port = own.next().and_then(|address| address.rsplit(':').next()).unwrap_or("9093").to_owned();
+        let id = self.get("node.id").or(self.get("broker.id")).unwrap_or("1").to_owned();
+        self.default("node.id", &id);
+        self.default("process.roles", "broker,controller");
+        self.default("controller.listener.names", controllers);
+        if self.get("controller.quorum.bootstrap.servers").is_none() {
+            self.default("controller.quorum.voters", &format!("{id}@localhost:{port}"));
+        }
+        ONE_REPLICA.iter().for_each(|name| self.default(name, "1"));
+    }
+
+    /// Apache's and Confluent's images name stores, and files with their passwords, inside one folder.
+    fn read_secret_files(&mut self) -> Result<(), Error> {
+        let has_tls = self.get("advertised.listeners").is_some_and(|list| list.contains("SSL://"));
+        let asks_clients = self.get("ssl.client.auth").is_some_and(|it| it.starts_with("requ"));
+        let files = [
+            ("KAFKA_SSL_KEYSTORE_FILENAME", "ssl.keystore.location", has_tls),
+            ("KAFKA_SSL_KEYSTORE_CREDENTIALS", "ssl.keystore.password", has_tls),
+            ("KAFKA_SSL_KEY_CREDENTIALS", "ssl.key.password", has_tls),
+            ("KAFKA_SSL_TRUSTSTORE_FILENAME", "ssl.truststore.location", has_tls && asks_clients),
+            ("KAFKA_SSL_TRUSTSTORE_CREDENTIALS", "ssl.truststore.password", has_tls && asks_clients),
+        ];
+        for (variable, name, is_needed) in files {
+            let Some(file) = self.variables.get(variable) else { continue };
+            let path = self.root.join(SECRETS).join(file.trim_start_matches('/'));
+            if !is_needed && (self.get(name).is_some() || !path.exists()) {
+                if self.get(name).is_none() {
+                    self.warnings.push(format!("{variable} has no effect: it names no file in /{SECRETS}"));
+                }
+                continue;
+            }
+            let is_store = name.ends_with("location");
+            let value = if is_store { path.display().to_string() } else { read_secret(&path, variable)? };
+            self.made.insert(name.to_owned(), Made { value, origin: variable.to_owned() });
+        }
+        Ok(())
+    }
+}
+
+fn read_file(path: &Path) -> Result<BTreeMap<String, String>, Error> {
+    let place = || path.display().to_string();
+    let file = properties::parse(&std::fs::read(path).context(place)?).context(place)?;
+    Ok(file.into_iter().map(|property| (property.key, property.value)).collect())
+}
+
+/// Turns `A://host:1` into `A://:1`.
+fn on_all_addresses(listener: &str) -> String {
+    match listener.trim().split_once("://").zip(listener.rsplit_once(':')) {
+        Some(((name, _), (_, port))) => format!("{name}://:{}", port.trim()),
+        None => listener.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,142 @@
+//! Settings as compose files write them for each of the three images.
+
+use super::*;
+
+fn plan_in(root: &Path, variables: &str) -> Result<Plan, Error> {
+    let pairs = variables.split_whitespace().filter_map(|pair| pair.split_once('='));
+    let variables = Variables::new(pairs.map(|(name, value)| (name.to_owned(), value.to_owned())))?;
+    let mut plan = Plan::new(variables, Options::default(), root)?;
+    plan.complete_for_image(&Mounts::parse(""))?;
+    Ok(plan)
+}
+
+fn plan(variables: &str) -> Plan {
+    plan_in(Path::new("/nowhere"), variables).unwrap()
+}
+
+fn refusal(variables: &str) -> String {
+    plan_in(Path::new("/nowhere"), variables).and_then(|plan| plan.load()).map(drop).unwrap_err().to_string()
+}
+
+fn write(root: &Path, path: &str, text: &str) {
+    std::fs::create_dir_all(root.join(path).parent().unwrap()).unwrap();
+    std::fs::write(root.join(path), text).unwrap();
+}
+
+const BITNAMI: &str = "KAFKA_CFG_NODE_ID=0 KAFKA_CFG_PROCESS_ROLES=controller,broker
+    KAFKA_CFG_CONTROLLER_QUORUM_VOTERS=0@k:9093 KAFKA_CFG_CONTROLLER_LISTENER_NAMES=CONTROLLER
+    KAFKA_CFG_LISTENERS=INTERNAL://:9092,CONTROLLER://:9093,CLIENT://:9094
+    KAFKA_CFG_INTER_BROKER_LISTENER_NAME=INTERNAL";
+
+#[test]
+fn without_variables_a_node_stands_alone_for_the_containers_host() {
+    let Loaded { node, broker, .. } = plan("").load().unwrap();
+    assert_eq!((node.broker_listeners[0].host.as_deref(), node.broker_listeners[0].port), (None, 9092));
+    assert_eq!(node.advertised_broker_listeners[0].host.as_deref(), Some("localhost"));
+    assert_eq!(node.log_dirs, [Path::new("/nowhere/var/lib/kafka/data")]);
+    assert_eq!(broker.offsets_topic_replication_factor, 1);
+}
+
+#[test]
+fn listeners_follow_the_advertised_ones() {
+    let alone = plan("KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://k:19092");
+    assert_eq!(alone.get("listeners"), Some("PLAINTEXT://:19092,CONTROLLER://localhost:9093"));
+    let broker = plan("KAFKA_PROCESS_ROLES=broker KAFKA_ADVERTISED_LISTENERS=A://k:1,B://[::1]:2");
+    assert_eq!(broker.get("listeners"), Some("A://:1,B://:2"));
+    assert_eq!(broker.get("offsets.topic.replication.factor"), None);
+}
+
+#[test]
+fn refusals_name_the_variable() {
+    let table = [
+        ("KAFKA_NUM_PARTITIONS=many", "KAFKA_NUM_PARTITIONS: "),
+        ("KAFKA_ZOOKEEPER_CONNECT=z:2181", "KAFKA_ZOOKEEPER_CONNECT asks for ZooKeeper"),
+        ("KAFKA_CFG_ZOOKEEPER_CONNECT=z:2181", "KAFKA_CFG_ZOOKEEPER_CONNECT asks for ZooKeeper"),
+        ("KAFKA_ENABLE_KRAFT=no", "KAFKA_ENABLE_KRAFT asks for ZooKeeper"),
+        ("KAFKA_NODE_ID_COMMAND=hostname", "KAFKA_NODE_ID_COMMAND is a shell command"),
+        ("KAFKA_INITIAL_CONTROLLERS=1@k:9093", "KAFKA_INITIAL_CONTROLLERS: "),
+    ];
+    for (variables, start) in table {
+        assert!(refusal(variables).starts_with(start), "{variables}: {}", refusal(variables));
+    }
+}
+
+#[test]
+fn variables_count_over_apaches_mounted_file_and_not_over_bitnamis() {
+    for (path, partitions) in [(MOUNTED_FILE, 7), ("bitnami/kafka/config/server.properties", 5)] {
+        let root = tempfile::tempdir().unwrap();
+        write(root.path(), path, "num.partitions=5\nlog.dirs=/data\n");
+        let plan = plan_in(root.path(), "KAFKA_NUM_PARTITIONS=7").unwrap();
+        let Loaded { node, broker, .. } = plan.load().unwrap();
+        assert_eq!((broker.num_partitions, node.log_dirs), (partitions, vec![PathBuf::from("/data")]));
+        assert_eq!(plan.warnings.iter().any(|it| it.ends_with("KAFKA_NUM_PARTITIONS")), partitions == 5);
+    }
+}
+
+#[test]
+fn stores_and_their_passwords_come_from_the_folder_of_secrets() {
+    let root = tempfile::tempdir().unwrap();
+    let variables = "KAFKA_ADVERTISED_LISTENERS=SSL://k:9092 KAFKA_SSL_KEYSTORE_FILENAME=k.jks
+        KAFKA_SSL_KEYSTORE_CREDENTIALS=creds";
+    let missing = plan_in(root.path(), variables).map(drop).unwrap_err().to_string();
+    assert!(missing.starts_with("KAFKA_SSL_KEYSTORE_CREDENTIALS: "), "{missing}");
+    write(root.path(), "etc/kafka/secrets/creds", "secret\n");
+    let plan = plan_in(root.path(), variables).unwrap();
+    assert_eq!(plan.get("ssl.keystore.password"), Some("secret"));
+    assert!(plan.get("ssl.keystore.location").unwrap().ends_with("/etc/kafka/secrets/k.jks"));
+}
+
+#[test]
+fn bitnamis_security_variables_are_obeyed_or_named_beside_apaches() {
+    let plan = plan(
+        "KAFKA_PROCESS_ROLES=broker KAFKA_TLS_CLIENT_AUTH=required KAFKA_TLS_SASL_SSL_CLIENT_AUTH=requested
+        KAFKA_CLIENT_USERS=a",
+    );
+    assert_eq!(plan.get("ssl.client.auth"), Some("required"));
+    assert_eq!(plan.get("listener.name.sasl_ssl.ssl.client.auth"), Some("requested"));
+    assert!(plan.warnings.concat().ends_with("KAFKA_CLIENT_USERS"), "{:?}", plan.warnings);
+}
+
+#[test]
+fn bitnamis_users_become_logins() {
+    let plan = plan(&format!(
+        "{BITNAMI} KAFKA_CLIENT_USERS=a,b KAFKA_CLIENT_PASSWORDS=1;2
+        KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP=INTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT,CLIENT:SASL_PLAINTEXT"
+    ));
+    let jaas = plan.get("listener.name.client.plain.sasl.jaas.config").unwrap();
+    assert!(jaas.ends_with(r#"PlainLoginModule required "user_a"="1" "user_b"="2";"#), "{jaas}");
+    assert_eq!((plan.users.len(), plan.warnings.len()), (4, 0));
+    assert_eq!(plan.load().unwrap().node.log_dirs, [Path::new("/nowhere/bitnami/kafka/data")]);
+}
+
+#[test]
+fn bitnamis_public_passwords_are_named() {
+    let sasl = format!(
+        "{BITNAMI} KAFKA_CFG_SASL_MECHANISM_INTER_BROKER_PROTOCOL=PLAIN
+        KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP=INTERNAL:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT,CLIENT:PLAINTEXT"
+    );
+    let warnings = plan(&sasl).warnings.join("\n");
+    assert!(warnings.contains("KAFKA_CLIENT_PASSWORDS") && warnings.contains("KAFKA_INTER_BROKER_PASSWORD"));
+    assert!(refusal(&format!("{sasl} KAFKA_CLIENT_USERS=a,b")).contains("as many passwords"));
+}
+
+#[test]
+fn no_variables_panic() {
+    let names = ["KAFKA_LISTENERS", "KAFKA_ADVERTISED_LISTENERS", "KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP"];
+    let names =
+        [&names[..], &["KAFKA_CFG_LISTENERS", "KAFKA_INITIAL_CONTROLLERS", "KAFKA_CFG_", "KAFKA__"]].concat();
+    let pieces = ["SSL", "CONTROLLER", "://", ":", ",", "@", "1", "\\", "\\u", "ü", "[", "${", "="];
+    let mut state = 1_usize;
+    let mut below = |bound: usize| {
+        state = state.wrapping_mul(1_103_515_245).wrapping_add(12_345);
+        (state >> 16) % bound
+    };
+    for _ in 0..300 {
+        let mut variables = String::new();
+        for _ in 0..3 {
+            variables += &format!(" {}=", names[below(names.len())]);
+            (0..below(7)).for_each(|_| variables += pieces[below(pieces.len())]);
+        }
+        let _ = plan_in(Path::new("/nowhere"), &variables).and_then(|plan| plan.load());
+    }
+}

@@ -1,0 +1,40 @@
+//! The real world for a node of this process: sockets, files, clock, chance and threads.
+
+use std::sync::Arc;
+
+use klamm_broker::environment::{Environment, SystemClock, SystemRandom};
+use klamm_broker::{LogLevel, WorkerThreads};
+use klamm_log::disk::RealDisk;
+use klamm_net::TcpNetwork;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+use crate::error::{Context, Error};
+
+/// Raises the limit of open files to the most that this process may have, as a JVM does. Shells and systemd
+/// set 1024, which a thousand connections use up.
+pub fn raise_open_files_limit() {
+    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+    if current != maximum
+        && let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })
+    {
+        tracing::warn!("the limit of open files (ulimit -n) cannot be raised: {error}");
+    }
+}
+
+/// Starts the threads, which the caller has to stop. With 0 there is one worker for each core.
+pub(super) fn start(
+    worker_threads: usize,
+    log_level: Arc<LogLevel>,
+) -> Result<(Environment, Arc<WorkerThreads>), Error> {
+    let threads = WorkerThreads::start(worker_threads).context(|| "cannot start the threads".to_owned())?;
+    let threads = Arc::new(threads);
+    let environment = Environment {
+        network: Arc::new(TcpNetwork),
+        disk: Arc::new(RealDisk),
+        clock: Arc::new(SystemClock),
+        random: Arc::new(SystemRandom),
+        executors: threads.clone(),
+        log_level,
+    };
+    Ok((environment, threads))
+}

@@ -1,0 +1,100 @@
+//! A node that owns its process: it takes SIGHUP, answers its supervisor and exports to OpenTelemetry.
+
+mod environment;
+pub(crate) mod keytab;
+mod opentelemetry;
+pub mod supervisor;
+
+use std::pin::Pin;
+use std::sync::Arc;
+
+use klamm_broker::environment::Place;
+use klamm_broker::{FormatOptions, FormattedDirectory, LogLevel, Server, format_with_users};
+use klamm_config::NodeConfig;
+use klamm_config::load::{Loaded, Options, load};
+use klamm_security::InitialUser;
+use tokio::signal::unix::{SignalKind, signal};
+
+pub use self::environment::raise_open_files_limit;
+use self::opentelemetry::Export;
+use self::supervisor::HealthSocket;
+use crate::error::{Context, Error};
+use crate::node::Launch;
+
+/// Returns the checked settings of a file and flags, and logs those that have no effect.
+///
+/// If the settings name a Kerberos keytab, the process first starts again with it.
+pub fn load_settings(options: &Options) -> Result<Loaded, Error> {
+    let loaded = load(options)?;
+    keytab::adopt(&loaded, options.file.as_deref())?;
+    for warning in &loaded.warnings {
+        tracing::warn!("{warning}");
+    }
+    Ok(loaded)
+}
+
+/// Formats a node's folders on the real disk.
+pub fn format(
+    node: &NodeConfig,
+    options: &FormatOptions,
+    users: &[InitialUser],
+) -> Result<Vec<FormattedDirectory>, Error> {
+    let (environment, threads) = environment::start(1, Arc::default())?;
+    let formatted = format_with_users(&environment, node, options, users);
+    threads.stop();
+    formatted.map_err(Error::new)
+}
+
+/// Runs a node on threads of its own until `stop`, or until it cannot go on. Calls `ready` once it serves.
+pub fn run(
+    loaded: Loaded,
+    log_level: Arc<LogLevel>,
+    stop: Pin<Box<dyn Future<Output = ()> + Send>>,
+    ready: Box<dyn FnOnce(&Server) + Send>,
+) -> Result<(), Error> {
+    raise_open_files_limit();
+    let (environment, threads) = environment::start(loaded.node.worker_threads, log_level)?;
+    let (outcome, result) = std::sync::mpsc::channel();
+    let launch = Launch::new(loaded, environment.clone());
+    environment.spawn(Place::Control, move || async move {
+        let _ = outcome.send(serve(launch, stop, ready).await);
+    });
+    let result = result.recv().unwrap_or_else(|_| Err(Error::new("the broker ended without a reason")));
+    threads.stop();
+    result
+}
+
+async fn serve(
+    launch: Launch,
+    mut stop: Pin<Box<dyn Future<Output = ()>>>,
+    ready: Box<dyn FnOnce(&Server) + Send>,
+) -> Result<(), Error> {
+    // Operators send SIGHUP to reload certificates. Without a handler it would end the process.
+    let mut hangups = signal(SignalKind::hangup()).context(|| "cannot handle SIGHUP".to_owned())?;
+    let (health_opened, opened_health) = std::sync::mpsc::channel();
+    let launch = launch.with_services()?.when_serving(move |server| {
+        if let Some(export) = Export::configured() {
+            export.start(server);
+        }
+        // The socket exists before the node says that it is ready, so the first health check after that passes.
+        let _ = health_opened.send(HealthSocket::open());
+        ready(server);
+    });
+    let mut node = tokio::select! {
+        started = launch.start() => started?,
+        _ = &mut stop => return Ok(()),
+    };
+    let health = opened_health.try_recv().expect("a node that has started has run its steps");
+    let failure = loop {
+        tokio::select! {
+            reason = node.failed() => break Some(reason),
+            _ = &mut stop => break None,
+            Some(()) = hangups.recv() => node.server().reload_certificates(),
+            caller = health.caller() => supervisor::answer(&caller, &node.server().readiness_problems()),
+        }
+    };
+    supervisor::notify("STOPPING=1");
+    drop(health);
+    let stopped = node.stop().await;
+    failure.map_or(stopped, |reason| Err(Error::new(reason)))
+}

@@ -1,0 +1,95 @@
+//! The services that run inside a node, each as a client of its broker and on a thread of its own.
+//!
+//! `klamm registry`, `klamm rest` and `klamm console` run the same services alone, and read their settings in the
+//! same way.
+
+pub mod console;
+mod listeners;
+pub mod registry;
+pub mod rest;
+pub mod settings;
+mod thread;
+pub mod validation;
+
+use std::sync::Arc;
+
+use klamm_broker::Server;
+use klamm_config::load::Loaded;
+use klamm_config::{Layers, RemoteConfig};
+use klamm_log::remote::RemoteStore;
+
+pub use self::thread::Running;
+use crate::balancer::Balancer;
+use crate::error::Error;
+
+/// The services that a node's settings ask for, checked and not started yet.
+pub(crate) struct Services {
+    registry: Option<registry::OfNode>,
+    rest: Option<rest::OfNode>,
+    console: Option<console::OfNode>,
+    has_balancer: bool,
+    layers: Layers,
+}
+
+pub(crate) struct RunningServices {
+    registry: Option<Running>,
+    rest: Option<Running>,
+    console: Option<Running>,
+    balancer: Option<Running>,
+}
+
+impl Services {
+    pub(crate) fn configured(loaded: &Loaded) -> Result<Self, Error> {
+        Ok(Self {
+            registry: registry::OfNode::configured(loaded)?,
+            console: console::OfNode::configured(loaded)?,
+            rest: rest::OfNode::configured(loaded)?,
+            has_balancer: loaded.node.roles.broker,
+            layers: loaded.layers.clone(),
+        })
+    }
+
+    /// Makes the broker ask the registry that its settings name. The node's own registry connects when it starts.
+    pub(crate) fn connect_validation(&self, server: &Server) {
+        validation::connect_configured(&server.schemas(), &self.layers);
+    }
+
+    pub(crate) fn start(self, server: &Server) -> RunningServices {
+        RunningServices {
+            registry: self.registry.map(|registry| registry.start(server)),
+            rest: self.rest.map(|rest| rest.start(server.addresses())),
+            console: self.console.and_then(|console| console.start(server.addresses())),
+            balancer: self.has_balancer.then(|| start_balancer(server)),
+        }
+    }
+}
+
+impl RunningServices {
+    pub(crate) async fn stop(self) {
+        // These two are in no group, so nothing waits for them.
+        drop(self.console);
+        drop(self.balancer);
+        // The proxy uses the registry, so it stops first.
+        for service in [self.rest, self.registry].into_iter().flatten() {
+            service.stop().await;
+        }
+    }
+}
+
+/// Returns the store for tiered storage. `None` unless the node is a broker that has one.
+pub(crate) fn open_store(loaded: &Loaded) -> Result<Option<Arc<dyn RemoteStore>>, Error> {
+    let remote = RemoteConfig::new(&loaded.layers);
+    let is_wanted = remote.is_enabled && remote.store.is_some() && loaded.node.roles.broker;
+    is_wanted.then(|| klamm_remote::open(&remote)).transpose().map_err(Error::new)
+}
+
+fn start_balancer(server: &Server) -> Running {
+    let balancer = Balancer::beside(server);
+    Running::spawn("the balancer", move |mut stopped| async move {
+        tokio::select! {
+            () = balancer.run() => {}
+            _ = stopped.changed() => {}
+        }
+        Ok(())
+    })
+}

@@ -1,0 +1,142 @@
+//! The schema registry, inside a node or alone.
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::time::Duration;
+
+use klamm_config::load::Loaded;
+use klamm_config::{Listener, SecurityProtocol};
+use klamm_registry::{Config, ConfigError, Server, ServerError};
+
+use super::settings::{Configurable, read_properties, text};
+use super::thread::Running;
+use super::{listeners, validation};
+use crate::error::{Context, Error};
+use crate::notices::note;
+
+/// The setting that names the brokers which store the schemas.
+pub const BOOTSTRAP_SERVERS: &str = "kafkastore.bootstrap.servers";
+const SERVERS_OF_CALLERS: &str = "klamm.callers.bootstrap.servers";
+const AUTHORIZATION: &str = "klamm.authorization";
+/// Between attempts of a broker's registry to open its topic.
+const RETRY_PAUSE: Duration = Duration::from_secs(2);
+
+impl Configurable for Config {
+    type Refusal = ConfigError;
+
+    fn set_one(&mut self, name: &str, value: &str) -> Result<(), ConfigError> {
+        self.set(name, value)
+    }
+
+    fn is_unknown(error: &ConfigError) -> bool {
+        matches!(error, ConfigError::Unknown(_))
+    }
+}
+
+/// The registry that `klamm.registry.listener` asks for. It is a client of its own broker.
+pub(super) struct OfNode {
+    config: Config,
+    /// The listener at which it stores its schemas, unless its file names the brokers.
+    store: Option<Listener>,
+    /// The listener at which its callers log in, unless its file names it.
+    callers: Option<Listener>,
+    /// Whether the broker validates its records with this registry.
+    validates: bool,
+}
+
+impl OfNode {
+    pub(super) fn configured(loaded: &Loaded) -> Result<Option<Self>, Error> {
+        const NAME: &str = "klamm.registry.listener";
+        const CALLERS: &str = "klamm.registry.broker.listener.name";
+        let Loaded { layers, node, broker, .. } = loaded;
+        let Some(address) = text(layers, NAME) else { return Ok(None) };
+        let file = text(layers, "klamm.registry.config.file").map(Path::new);
+        let own = file.map(read_properties).transpose()?.unwrap_or_default();
+        let in_file =
+            |name: &str| own.iter().rfind(|property| property.key == name).map(|it| it.value.trim());
+        let mut settings = listeners::of_port(layers, "registry", address);
+        // The first broker of a new cluster must not create the topic with a single replica.
+        let replicas = broker.offsets_topic_replication_factor.to_string();
+        settings.push(("kafkastore.topic.replication.factor".to_owned(), replicas));
+
+        let open = node.broker_listeners.iter().find(|it| it.protocol == SecurityProtocol::Plaintext);
+        let between_brokers =
+            node.advertised_broker_listeners.iter().find(|it| it.name == node.inter_broker_listener);
+        let store = open.or(between_brokers).ok_or_else(|| Error::new(format!("{NAME} needs a broker")))?;
+        let store = Some(store).filter(|_| in_file(BOOTSTRAP_SERVERS).is_none());
+        if let Some(secured) = store.filter(|_| open.is_none()) {
+            settings.extend(listeners::with_own_login(layers, secured, "kafkastore.")?);
+        }
+
+        // A registry that logs in as the node must not lend those rights to everybody.
+        let has_own_users =
+            in_file("authentication.method").is_some_and(|it| it.eq_ignore_ascii_case("basic"));
+        let by_default = !has_own_users && (open.is_none() || text(layers, CALLERS).is_some());
+        let checks_rights = in_file(AUTHORIZATION).map_or(by_default, |it| it.eq_ignore_ascii_case("acls"));
+        let is_chosen_here = checks_rights && in_file(SERVERS_OF_CALLERS).is_none();
+        let callers = is_chosen_here.then(|| listeners::listener_of_callers(loaded, CALLERS)).transpose()?;
+        if let Some(listener) = callers {
+            if !listener.protocol.has_sasl() {
+                let remedy = format!("or set {AUTHORIZATION}=none in klamm.registry.config.file");
+                return Err(Error::new(format!("{CALLERS} has to name a listener with SASL; {remedy}")));
+            }
+            settings.extend(listeners::without_login(layers, listener, "klamm.callers."));
+        }
+        if checks_rights {
+            settings.push((AUTHORIZATION.to_owned(), "acls".to_owned()));
+        } else if !has_own_users && text(layers, "authorizer.class.name").is_some() {
+            tracing::warn!(
+                "the schema registry checks no rights, although the broker has ACLs; see {CALLERS}"
+            );
+        }
+
+        let mut config = Config::default();
+        settings.iter().try_for_each(|(name, value)| config.set(name, value)).context(|| NAME.to_owned())?;
+        config.set_from_file(file)?;
+        let validates = text(layers, validation::URL).is_none();
+        Ok(Some(Self { config, store: store.cloned(), callers: callers.cloned(), validates }))
+    }
+
+    pub(super) fn start(self, broker: &klamm_broker::Server) -> Running {
+        let (bound, slot) = (broker.addresses().to_vec(), self.validates.then(|| broker.schemas()));
+        Running::spawn("the schema registry", move |mut stopped| async move {
+            let server = tokio::select! {
+                server = self.open(&bound) => server?,
+                _ = stopped.changed() => return Ok(()),
+            };
+            if let Some(slot) = slot {
+                validation::connect(&slot, vec![server.local_client().map_err(Error::new)?]);
+            }
+            serve(server, stopped.changed()).await
+        })
+    }
+
+    /// Waits for the rest of the cluster, which may still be starting.
+    async fn open(mut self, bound: &[(String, SocketAddr)]) -> Result<Server, Error> {
+        for (name, listener) in [(BOOTSTRAP_SERVERS, &self.store), (SERVERS_OF_CALLERS, &self.callers)] {
+            let Some(listener) = listener else { continue };
+            let own = bound.iter().find(|(name, _)| *name == listener.name && !listener.protocol.has_tls());
+            let address =
+                own.map_or_else(|| listeners::address_of(listener, bound), |(_, it)| it.to_string());
+            self.config.set(name, &address).map_err(Error::new)?;
+        }
+        loop {
+            match Server::start(self.config.clone()).await {
+                Err(error @ ServerError::Cluster(_)) => tracing::warn!("{error}; trying again"),
+                started => return started.map_err(Error::new),
+            }
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    }
+}
+
+/// Serves until `stop`, or until the registry fails, and then stops it.
+pub async fn serve(mut server: Server, stop: impl Future) -> Result<(), Error> {
+    note(&format!("the schema registry serves {}", server.urls()));
+    let result = tokio::select! {
+        error = server.failed() => Err(Error::new(error)),
+        _ = stop => Ok(()),
+    };
+    server.stop().await;
+    result
+}

@@ -1,0 +1,85 @@
+//! The REST proxy, inside a node or alone.
+
+use std::net::SocketAddr;
+use std::path::Path;
+
+use klamm_config::Listener;
+use klamm_config::load::Loaded;
+use klamm_rest::{Config, ConfigError, Server};
+
+use super::listeners;
+use super::settings::{Configurable, read_properties, text};
+use super::thread::Running;
+use crate::error::{Context, Error};
+use crate::notices::note;
+
+/// The setting that names the brokers.
+pub const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
+
+impl Configurable for Config {
+    type Refusal = ConfigError;
+
+    fn set_one(&mut self, name: &str, value: &str) -> Result<(), ConfigError> {
+        self.set(name, value)
+    }
+
+    fn is_unknown(error: &ConfigError) -> bool {
+        matches!(error, ConfigError::Unknown(_))
+    }
+}
+
+/// The proxy that `klamm.rest.listener` asks for. It never gets the node's login or key store for its clients.
+pub(super) struct OfNode {
+    config: Config,
+    /// The listener that it dials, unless its file names the brokers.
+    listener: Option<Listener>,
+}
+
+impl OfNode {
+    pub(super) fn configured(loaded: &Loaded) -> Result<Option<Self>, Error> {
+        const NAME: &str = "klamm.rest.listener";
+        let layers = &loaded.layers;
+        let Some(address) = text(layers, NAME) else { return Ok(None) };
+        let listener = listeners::listener_of_callers(loaded, "klamm.rest.broker.listener.name")?.clone();
+        let mut settings = [
+            listeners::of_port(layers, "rest", address),
+            listeners::without_login(layers, &listener, "client."),
+        ]
+        .concat();
+        if let Some(inside) = text(layers, "klamm.registry.listener") {
+            let url = if inside.contains("://") { inside.to_owned() } else { format!("http://{inside}") };
+            settings.push(("schema.registry.url".to_owned(), url));
+            if inside.contains("https://") {
+                let trust = listeners::without_login(layers, &listener, "schema.registry.").into_iter();
+                settings.extend(trust.filter(|(name, _)| name.starts_with("schema.registry.ssl.")));
+            }
+        }
+        let mut config = Config::default();
+        settings.iter().try_for_each(|(name, value)| config.set(name, value)).context(|| NAME.to_owned())?;
+        let file = text(layers, "klamm.rest.config.file").map(Path::new);
+        config.set_from_file(file)?;
+        let own = file.map(read_properties).transpose()?.unwrap_or_default();
+        let names_brokers = own.iter().any(|it| it.key.trim_start_matches("client.") == BOOTSTRAP_SERVERS);
+        let listener = Some(listener).filter(|_| !names_brokers);
+        Ok(Some(Self { config, listener }))
+    }
+
+    pub(super) fn start(mut self, bound: &[(String, SocketAddr)]) -> Running {
+        let broker = self.listener.as_ref().map(|listener| listeners::address_of(listener, bound));
+        Running::spawn("the REST proxy", move |mut stopped| async move {
+            if let Some(broker) = broker {
+                self.config.set(BOOTSTRAP_SERVERS, &broker).context(|| "the REST proxy".to_owned())?;
+            }
+            serve(self.config, stopped.changed()).await
+        })
+    }
+}
+
+/// Starts the proxy, serves until `stop`, and then stops it.
+pub async fn serve(config: Config, stop: impl Future) -> Result<(), Error> {
+    let server = Server::start(config).await.map_err(Error::new)?;
+    note(&format!("the REST proxy serves {}", server.urls()));
+    stop.await;
+    server.stop().await;
+    Ok(())
+}

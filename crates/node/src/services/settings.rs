@@ -1,0 +1,71 @@
+//! How a service takes its settings from the environment, a file and flags.
+
+use std::fmt::Display;
+use std::path::Path;
+
+use klamm_config::{Layers, properties};
+
+use crate::error::{Context, Error};
+use crate::notices::note;
+
+/// Names and values; the last of a name counts.
+pub(super) type Settings = Vec<(String, String)>;
+
+/// The configuration of a service, which is set name by name. A later value replaces an earlier one.
+pub trait Configurable {
+    /// Why a setting is refused.
+    type Refusal: Display;
+
+    /// Sets one setting.
+    fn set_one(&mut self, name: &str, value: &str) -> Result<(), Self::Refusal>;
+
+    /// Whether the service has no setting of that name.
+    fn is_unknown(error: &Self::Refusal) -> bool;
+
+    /// Takes pairs of an environment variable and its setting. An empty variable counts as unset.
+    fn set_from_environment(&mut self, variables: &[(&str, &str)]) -> Result<(), Error> {
+        for (variable, name) in variables {
+            if let Some(value) = std::env::var(variable).ok().filter(|value| !value.is_empty()) {
+                self.set_one(name, &value).context(|| (*variable).to_owned())?;
+            }
+        }
+        Ok(())
+    }
+
+    /// An unknown name gets only a note, so that the file of Confluent's service works as it is.
+    fn set_from_file(&mut self, path: Option<&Path>) -> Result<(), Error> {
+        let Some(path) = path else { return Ok(()) };
+        for property in read_properties(path)? {
+            let place = format!("{}, line {}", path.display(), property.line);
+            match self.set_one(&property.key, &property.value) {
+                Err(error) if Self::is_unknown(&error) => note(&format!("{place}: {error}; it is ignored")),
+                result => result.context(|| place)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes the flags that stand for a setting, and then the pairs of `--set`.
+    fn set_from_flags(
+        &mut self,
+        flags: &[(&str, &Option<String>)],
+        pairs: &[(String, String)],
+    ) -> Result<(), Error> {
+        let flags = flags.iter().filter_map(|(name, value)| Some((*name, value.as_ref()?)));
+        for (name, value) in flags.chain(pairs.iter().map(|(name, value)| (name.as_str(), value))) {
+            self.set_one(name, value).map_err(Error::new)?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the value of a node's setting without blanks. `None` if it is unset or empty.
+pub(super) fn text<'l>(layers: &'l Layers, name: &str) -> Option<&'l str> {
+    layers.text(name).map(str::trim).filter(|text| !text.is_empty())
+}
+
+/// Reads a file in the format of Java's properties.
+pub fn read_properties(path: &Path) -> Result<Vec<properties::Property>, Error> {
+    let reading = || format!("cannot read {}", path.display());
+    properties::parse(&std::fs::read(path).context(reading)?).context(reading)
+}

@@ -1,0 +1,39 @@
+//! The thread of a service, which keeps it from delaying the broker.
+
+use std::pin::{Pin, pin};
+
+use tokio::sync::watch;
+
+use crate::error::{Context, Error};
+
+/// A running service. Dropping it asks the service to stop, and does not wait.
+#[derive(Debug)]
+pub struct Running(watch::Sender<()>);
+
+impl Running {
+    /// `serve` has to return once its receiver changes. Its failure ends nothing else.
+    pub(super) fn spawn<F: Future<Output = Result<(), Error>>>(
+        name: &'static str,
+        serve: impl FnOnce(watch::Receiver<()>) -> F + Send + 'static,
+    ) -> Self {
+        let (stop, stopped) = watch::channel(());
+        std::thread::spawn(move || {
+            if let Err(error) = block_on(pin!(serve(stopped))) {
+                tracing::error!("{error}; the broker goes on without {name}");
+            }
+        });
+        Self(stop)
+    }
+
+    /// Waits until the service has left its groups, for which it needs the broker.
+    pub(super) async fn stop(self) {
+        self.0.send_replace(());
+        self.0.closed().await;
+    }
+}
+
+/// Runs a future on a new runtime of this thread. It is erased, so that the runtime's loop is compiled once.
+pub(super) fn block_on(service: Pin<&mut dyn Future<Output = Result<(), Error>>>) -> Result<(), Error> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.context(|| "cannot begin".to_owned())?.block_on(service)
+}

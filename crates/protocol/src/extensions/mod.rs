@@ -1,0 +1,53 @@
+//! Klamm's own requests. They are generated from `schema/extensions`, and have keys and versions like Kafka's.
+//!
+//! | Request | Purpose | Rights |
+//! |---|---|---|
+//! | [`MirrorWriteRequest`] | appends to a copy at the source's offsets, truncates it, or asks for its end | Describe on the topic; Write and Delete for a change |
+//! | [`MirrorCommitRequest`] | commits a group's offsets in copies, unless the mirror's epoch is stale | Read on the group and the topic |
+//! | [`ListRecordTimesRequest`] | the time of the first unread batch from an offset on, for the lag in seconds | Describe on the topic |
+//! | [`DescribeNodeRequest`] | one of the [`facts`] that only a node itself knows | DescribeConfigs on the cluster |
+//! | [`DescribeScramKeysRequest`] | the stored keys of all SCRAM users, for a backup | DescribeConfigs and Alter on the cluster |
+//! | [`AlterScramKeysRequest`] | stores such keys, for a restore | Alter on the cluster |
+//!
+//! A node offers them in ApiVersions, but only to a client whose software is named [`SOFTWARE_NAME`]. So other
+//! clients, tools and nodes get the answer that Apache Kafka gives. A client that is offered no extension uses
+//! the [`old_spellings`], and a node serves both.
+//!
+//! Every response begins with its throttle time.
+
+pub mod old_spellings;
+
+use crate::ApiKey;
+use crate::messages::prelude;
+
+include!(concat!(env!("OUT_DIR"), "/extensions.rs"));
+
+/// The `ClientSoftwareName` of Klamm's own clients and nodes.
+pub const SOFTWARE_NAME: &str = "klamm";
+
+/// The facts that a [`DescribeNodeRequest`] can name. Each is a JSON document, whose fields may be added to and
+/// are never renamed. The document of a fact that the node does not know is empty.
+pub mod facts {
+    /// The events that the node has kept.
+    pub const EVENTS: &str = "events";
+    /// The traffic of clients for each topic.
+    pub const TOPICS: &str = "topics";
+    /// The traffic of clients for each partition.
+    pub const PARTITIONS: &str = "partitions";
+    /// The traffic of the busiest users and client ids.
+    pub const CLIENTS: &str = "clients";
+    /// The node's troubles, disks and certificates.
+    pub const CONDITION: &str = "condition";
+}
+
+impl ApiKey {
+    /// Returns the position in [`ApiKey::EXTENSIONS`]; `None` for one of Kafka's APIs.
+    pub fn extension_index(self) -> Option<usize> {
+        Self::EXTENSIONS.iter().position(|extension| *extension == self)
+    }
+
+    /// Whether this is one of Klamm's own requests.
+    pub fn is_extension(self) -> bool {
+        self.extension_index().is_some()
+    }
+}

@@ -1,0 +1,70 @@
+//! The HTTP client of all stores.
+
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use object_store::client::{HttpClient, HttpConnector, HttpError, HttpRequest, HttpResponse, HttpService};
+use object_store::{ClientConfigKey, ClientOptions};
+use reqwest::redirect::{Action, Attempt, Policy};
+
+/// The longest wait that a store can ask for.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
+/// How long a connection may take to be made, however long a request may take.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
+const REDIRECTS_MAX: usize = 10;
+
+/// Makes HTTP clients with Klamm's TLS provider and trusted authorities.
+#[derive(Debug)]
+pub(crate) struct Client {
+    /// The time for one request.
+    pub(crate) timeout: Duration,
+    /// Trusted beside the machine's.
+    pub(crate) authorities: Vec<reqwest::Certificate>,
+}
+
+impl HttpConnector for Client {
+    /// The options keep an identity token off plain HTTP, and the wait for a metadata service short.
+    fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
+        let option = |key| options.get_config_value(&key).unwrap_or_default();
+        let mut builder = klamm_http::client_builder_for_own_trust()
+            .timeout(self.timeout)
+            .connect_timeout(CONNECT_TIMEOUT)
+            .redirect(Policy::custom(redirect_within_origin))
+            .tls_certs_merge(self.authorities.clone())
+            .https_only(option(ClientConfigKey::AllowHttp) == "false");
+        if let Some(Ok(seconds)) = option(ClientConfigKey::ConnectTimeout).strip_suffix('s').map(str::parse) {
+            builder = builder.connect_timeout(Duration::from_secs(seconds));
+        }
+        let failed =
+            |error: reqwest::Error| object_store::Error::Generic { store: "HTTP", source: error.into() };
+        builder.build().map(|client| HttpClient::new(Patient(HttpClient::new(client)))).map_err(failed)
+    }
+}
+
+/// Another server would get the session token, which reqwest does not know to be a secret.
+fn redirect_within_origin(attempt: Attempt<'_>) -> Action {
+    let is_same_origin = attempt.previous().iter().all(|url| url.origin() == attempt.url().origin());
+    if is_same_origin && attempt.previous().len() <= REDIRECTS_MAX {
+        attempt.follow()
+    } else {
+        attempt.stop()
+    }
+}
+
+/// Obeys `Retry-After`. The store's retries do not know it, so a refusal is held back for that time.
+#[derive(Debug)]
+struct Patient(HttpClient);
+
+impl HttpService for Patient {
+    fn call<'s: 'f, 'f>(&'s self, request: HttpRequest) -> BoxFuture<'f, Result<HttpResponse, HttpError>> {
+        Box::pin(async move {
+            let response = self.0.execute(request).await?;
+            let status = response.status();
+            if let Some(wait) = klamm_http::retry_after(response.headers()).filter(|_| !status.is_success()) {
+                tracing::warn!("the object store answered {status} and asks to wait for {wait:?}");
+                tokio::time::sleep(wait.min(RETRY_AFTER_MAX)).await;
+            }
+            Ok(response)
+        })
+    }
+}

@@ -1,0 +1,21 @@
+//! The state that all requests share.
+
+use klamm_http::guard::Guard;
+use klamm_http::server::Bodies;
+
+use crate::Config;
+use crate::instances::Instances;
+use crate::rate::Rates;
+use crate::users::{Streams, Users};
+
+pub(crate) struct Proxy {
+    pub(crate) config: Config,
+    pub(crate) registry: klamm_registry::Client,
+    pub(crate) users: Users,
+    pub(crate) rates: Rates,
+    pub(crate) instances: Instances,
+    pub(crate) streams: Streams,
+    pub(crate) bodies: Bodies,
+    pub(crate) cluster_id: tokio::sync::OnceCell<String>,
+    pub(crate) guard: Guard,
+}

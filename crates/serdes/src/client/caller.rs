@@ -1,0 +1,51 @@
+//! Calls on behalf of somebody else, for the console and other servers. They may change in any release.
+//!
+//! A caller's password goes to a registry only after that has asked for a login, and never if the client has
+//! credentials of its own: such a registry may belong to somebody who must not learn it.
+
+use klamm_http::requester::header::{AUTHORIZATION, HeaderValue};
+use klamm_http::requester::{Method, Request};
+use serde_json::Value;
+
+use super::{Client, Error};
+
+impl Client {
+    /// Returns a client that answers a request for a login with this `Authorization`, such as `Bearer TOKEN`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_authorization(&self, header: &str) -> Self {
+        let has_credentials = self.login.is_some() || self.nodes.iter().any(|url| !url.username().is_empty());
+        let mut caller = HeaderValue::try_from(header).ok().filter(|_| !has_credentials);
+        caller.iter_mut().for_each(|header| header.set_sensitive(true));
+        Self { caller, ..self.clone() }
+    }
+
+    /// Returns whether the registry learns who the caller is, so that it can check the caller's rights.
+    #[doc(hidden)]
+    pub async fn identifies_caller(&self) -> Result<bool, Error> {
+        if self.caller.is_none() {
+            return Ok(false);
+        }
+        let anonymous = Self { caller: None, ..self.clone() };
+        match anonymous.call(Method::GET, &["config"], "", Value::Null).await {
+            Err(error) if asks_for_login(&error) => Ok(true),
+            Ok(_) | Err(Error::Refused { .. }) => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
+    pub(super) async fn send_for_caller(&self, mut request: Request) -> Result<Value, Error> {
+        let Some(caller) = &self.caller else { return self.send(request).await };
+        match self.send(request.clone()).await {
+            Err(error) if asks_for_login(&error) => {
+                request.headers.insert(AUTHORIZATION, caller.clone());
+                self.send(request).await
+            }
+            answer => answer,
+        }
+    }
+}
+
+fn asks_for_login(error: &Error) -> bool {
+    matches!(error, Error::Refused { code: 401 | 40100..40200, .. })
+}

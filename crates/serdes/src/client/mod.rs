@@ -1,0 +1,223 @@
+//! A client of the REST API, for Klamm's registry and for Confluent's.
+
+mod caller;
+pub(crate) mod local;
+mod settings;
+mod unstable;
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use klamm_http::requester::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
+use klamm_http::requester::{Method, Options, Request, Requester, StatusCode};
+use klamm_net::tls::TlsConnector;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use url::Url;
+
+use crate::error::Error;
+use crate::languages::{Import, Parsed};
+use crate::limits::{ANSWER_BYTES_MAX, IMPORTS_MAX};
+use crate::schema::{Guid, Schema};
+use crate::subject;
+use crate::wire::SchemaId;
+
+/// The media type of the REST API.
+pub const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A client of a schema registry. Clones share connections.
+#[derive(Clone)]
+pub struct Client {
+    requester: Requester,
+    nodes: Vec<Url>,
+    /// The `Authorization` of the settings. The login in a node's URL overrides it.
+    login: Option<HeaderValue>,
+    local: Option<local::Local>,
+    /// The `Authorization` of the user for whom a server calls.
+    caller: Option<HeaderValue>,
+}
+
+/// A version of a subject.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Registered {
+    /// The subject.
+    pub subject: String,
+    /// The version.
+    pub version: i32,
+    /// The schema's id.
+    pub id: i32,
+    /// The schema's guid.
+    pub guid: Guid,
+    /// The schema as the registry keeps it.
+    pub schema: Schema,
+}
+
+impl Client {
+    /// Takes one URL, or several with commas, which are tried in order. A URL may hold `user:password@` and
+    /// `/contexts/NAME`.
+    pub fn new(urls: &str) -> Result<Self, Error> {
+        Self::with_tls(urls, None)
+    }
+
+    fn with_tls(urls: &str, tls: Option<&TlsConnector>) -> Result<Self, Error> {
+        let node =
+            |url: &str| Url::parse(url.trim()).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
+        let nodes: Vec<_> = urls.split(',').map(node).collect::<Option<_>>().ok_or(Error::Address)?;
+        let requester = Requester::new(&Options {
+            tls,
+            connect_timeout: CONNECT_TIMEOUT,
+            timeout: REQUEST_TIMEOUT,
+            answer_bytes_max: ANSWER_BYTES_MAX,
+            obeys_proxies: true,
+            keeps_connections: true,
+        });
+        Ok(Self { requester, nodes, login: None, caller: None, local: None })
+    }
+
+    /// Registers a schema, unless the subject has it already.
+    pub async fn register(&self, subject: &str, schema: &Schema) -> Result<Registered, Error> {
+        self.submit(subject, schema, true, false).await
+    }
+
+    /// Returns the version of a subject that has this schema.
+    pub async fn look_up(&self, subject: &str, schema: &Schema) -> Result<Registered, Error> {
+        self.submit(subject, schema, false, false).await
+    }
+
+    /// Returns the latest version of a subject.
+    pub async fn latest(&self, subject: &str) -> Result<Registered, Error> {
+        registered(&self.get(&["subjects", subject, "versions", "latest"], "").await?)
+    }
+
+    /// Returns a version of a subject, also a soft-deleted one.
+    pub async fn version(&self, subject: &str, version: i32) -> Result<Registered, Error> {
+        registered(&self.get(&["subjects", subject, "versions", &version.to_string()], "deleted=true").await?)
+    }
+
+    /// Returns the schema with an id or guid.
+    pub async fn schema(&self, id: SchemaId) -> Result<Schema, Error> {
+        let kind = if matches!(id, SchemaId::Id(_)) { "ids" } else { "guids" };
+        read(&self.get(&["schemas", kind, &id.to_string()], "referenceFormat=qualified").await?)
+    }
+
+    /// Returns the names of all subjects.
+    pub async fn subjects(&self) -> Result<Vec<String>, Error> {
+        read(&self.get(&["subjects"], "").await?)
+    }
+
+    /// Returns the version numbers of a subject.
+    pub async fn versions(&self, subject: &str) -> Result<Vec<i32>, Error> {
+        read(&self.get(&["subjects", subject, "versions"], "").await?)
+    }
+
+    /// Returns the reasons why a subject would refuse a schema; none if it is compatible.
+    pub async fn incompatibilities(&self, subject: &str, schema: &Schema) -> Result<Vec<String>, Error> {
+        let path = ["compatibility", "subjects", subject, "versions"];
+        let answer = self.call(Method::POST, &path, "verbose=true", json!(schema)).await?;
+        if answer["is_compatible"] == true { Ok(Vec::new()) } else { read(&answer["messages"]) }
+    }
+
+    /// Sets a subject's compatibility level, such as `FULL_TRANSITIVE`.
+    pub async fn set_compatibility(&self, subject: &str, level: &str) -> Result<(), Error> {
+        self.call(Method::PUT, &["config", subject], "", json!({"compatibility": level})).await.map(drop)
+    }
+
+    /// Soft-deletes a subject and returns its versions. Their ids stay readable.
+    pub async fn delete_subject(&self, subject: &str) -> Result<Vec<i32>, Error> {
+        read(&self.call(Method::DELETE, &["subjects", subject], "", Value::Null).await?)
+    }
+
+    pub(crate) async fn parse(&self, subject: &str, schema: &Schema) -> Result<Parsed, Error> {
+        Parsed::new(schema, &self.imports(subject, schema).await?).map_err(Error::Schema)
+    }
+
+    /// Fetches all that a schema refers to, depth first.
+    #[doc(hidden)]
+    pub async fn imports(&self, subject: &str, schema: &Schema) -> Result<Vec<Import>, Error> {
+        let (mut imports, mut seen) = (Vec::new(), HashSet::new());
+        let mut open = vec![(subject.to_owned(), schema.references.clone().into_iter(), None)];
+        while let Some((parent, references, _)) = open.last_mut() {
+            let Some(reference) = references.find(|reference| seen.insert(reference.name.clone())) else {
+                imports.extend(open.pop().and_then(|(_, _, import)| import));
+                continue;
+            };
+            if seen.len() > IMPORTS_MAX {
+                return Err(Error::Schema(format!("it has more than {IMPORTS_MAX} references")));
+            }
+            let Registered { subject, schema, .. } =
+                self.version(&subject::beside(parent, &reference.subject), reference.version).await?;
+            open.push((
+                subject,
+                schema.references.into_iter(),
+                Some(Import { name: reference.name, text: schema.text }),
+            ));
+        }
+        Ok(imports)
+    }
+
+    async fn get(&self, path: &[&str], query: &str) -> Result<Value, Error> {
+        self.call(Method::GET, path, query, Value::Null).await
+    }
+
+    async fn call(&self, method: Method, path: &[&str], query: &str, body: Value) -> Result<Value, Error> {
+        let mut failure = Error::Address;
+        for mut url in self.nodes.iter().cloned() {
+            url.path_segments_mut().map_err(|()| Error::Address)?.pop_if_empty().extend(path);
+            url.set_query(Some(query).filter(|query| !query.is_empty()));
+            if let Some(local) = &self.local {
+                return local::call(local, &method, &url, &body).await;
+            }
+            let login = self.login.clone().filter(|_| url.username().is_empty());
+            let mut request = Request::new(method.clone(), url);
+            request.headers.insert(CONTENT_TYPE, HeaderValue::from_static(MEDIA_TYPE));
+            request.headers.extend(login.map(|login| (AUTHORIZATION, login)));
+            if !body.is_null() {
+                request.body = body.to_string().into_bytes();
+            }
+            match self.send_for_caller(request).await {
+                Err(error @ (Error::Unreachable(_) | Error::Refused { code: 500..600 | 50000.., .. })) => {
+                    failure = error
+                }
+                result => return result,
+            }
+        }
+        Err(failure)
+    }
+
+    async fn send(&self, request: Request) -> Result<Value, Error> {
+        let node = request.url.origin().ascii_serialization();
+        let answer = self.requester.follow(request).await;
+        let answer = answer.map_err(|error| Error::Unreachable(format!("{node}: {error}")))?;
+        interpret(answer.status, &answer.url, &answer.body)
+    }
+}
+
+fn interpret(status: StatusCode, url: &Url, body: &[u8]) -> Result<Value, Error> {
+    match serde_json::from_slice::<Value>(body) {
+        Ok(json) if status.is_success() => Ok(json),
+        Ok(json) => Err(Error::Refused {
+            code: read(&json["error_code"]).unwrap_or(status.as_u16().into()),
+            message: read(&json["message"]).unwrap_or_default(),
+        }),
+        Err(_) => Err(Error::Unreachable(format!("{url} answered {status} without JSON"))),
+    }
+}
+
+fn read<T: DeserializeOwned>(json: &Value) -> Result<T, Error> {
+    T::deserialize(json).map_err(|error| Error::Unreachable(format!("its answer has another form: {error}")))
+}
+
+fn registered(json: &Value) -> Result<Registered, Error> {
+    let schema: Schema = read(json)?;
+    let guid = json["guid"].as_str().and_then(Guid::parse).unwrap_or_else(|| schema.guid());
+    Ok(Registered {
+        subject: read(&json["subject"])?,
+        version: read(&json["version"])?,
+        id: read(&json["id"])?,
+        guid,
+        schema,
+    })
+}

@@ -1,0 +1,252 @@
+//! Decides by Confluent's rules whether one `.proto` file reads the messages of another. Messages pair by
+//! name, fields by number.
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+
+use super::names::{Declared, Names};
+use super::{Block, Field, Protobuf, scalar_group};
+use crate::java::hash_order;
+use crate::languages::Check;
+use crate::limits::{Budget, FAULTS_MAX};
+
+pub(crate) fn compare(
+    reader: &Protobuf,
+    writer: &Protobuf,
+    check: Check,
+    budget: &mut Budget,
+) -> Vec<String> {
+    let names = [&Names::of(reader), &Names::of(writer)];
+    let mut comparison = Comparison { names, check, budget, faults: Vec::new(), assumed: HashSet::new() };
+    let place = Place { path: "#".to_owned(), scopes: [reader.file.scope(), writer.file.scope()] };
+    if reader.file.top.name != writer.file.top.name {
+        comparison.fault(Fault::Package, &place.at(""));
+    }
+    comparison.message(&reader.file.top, &writer.file.top, &place);
+    comparison.faults
+}
+
+/// Pairs hold the reader first.
+struct Comparison<'a> {
+    names: [&'a Names<'a>; 2],
+    check: Check,
+    budget: &'a mut Budget,
+    faults: Vec<String>,
+    /// Imported messages that are being compared, or were found compatible.
+    assumed: HashSet<[&'a str; 2]>,
+}
+
+struct Place {
+    path: String,
+    scopes: [String; 2],
+}
+
+impl Place {
+    fn at(&self, step: &str) -> Self {
+        Self { path: format!("{}/{step}", self.path), scopes: self.scopes.clone() }
+    }
+}
+
+enum Kind<'a> {
+    Scalar(usize),
+    Map(&'a str, &'a str),
+    /// The full name and the declaration, or the name as written if it is unknown.
+    Message(&'a str, Option<&'a Declared<'a>>),
+}
+
+impl<'a> Comparison<'a> {
+    fn fault(&mut self, fault: Fault, place: &Place) {
+        self.faults.push(fault.message(&place.path, self.check));
+    }
+
+    fn message(&mut self, reader: &'a Block, writer: &'a Block, place: &Place) {
+        if self.faults.len() > FAULTS_MAX || !self.budget.enter() {
+            return;
+        }
+        let (read, mut written) = (by_number(reader), by_number(writer));
+        self.oneofs(reader, writer, &mut written, place);
+        for number in BTreeSet::from_iter(read.keys().chain(written.keys())) {
+            let place = &place.at(&number.to_string());
+            match (read.get(number), written.get(number)) {
+                (Some(read), Some(written)) => self.field([read, written], place),
+                (Some(Field { label: Some("required"), .. }), _) => self.fault(Fault::RequiredAdded, place),
+                (_, Some(Field { label: Some("required"), .. })) => self.fault(Fault::RequiredRemoved, place),
+                _ => {}
+            }
+        }
+        for (read, written) in paired(&reader.messages, &writer.messages) {
+            let scopes = place.scopes.each_ref().map(|scope| format!("{scope}.{}", written.name));
+            let place = &Place { scopes, ..place.at(&written.name) };
+            match read {
+                Some(read) => self.message(read, written, place),
+                None if written.map_entry().is_none() => self.fault(Fault::MessageRemoved, place),
+                None => {}
+            }
+        }
+        self.budget.leave();
+    }
+
+    /// Takes the fields that moved into a oneof out of `plain`, the writer's other fields.
+    fn oneofs(
+        &mut self,
+        reader: &'a Block,
+        writer: &'a Block,
+        plain: &mut BTreeMap<i32, &Field>,
+        place: &Place,
+    ) {
+        let in_oneofs: BTreeMap<_, _> = writer.oneofs.iter().flat_map(by_number).collect();
+        for oneof in &reader.oneofs {
+            let has_old_fields = oneof.fields.iter().any(|field| in_oneofs.contains_key(&field.number));
+            match oneof.fields.iter().filter_map(|field| plain.remove(&field.number)).count() {
+                1 if has_old_fields => self.fault(Fault::MovedToExisting, &place.at(&oneof.name)),
+                2.. => self.fault(Fault::SeveralMoved, &place.at(&oneof.name)),
+                _ => {}
+            }
+        }
+        for (read, oneof) in paired(&reader.oneofs, &writer.oneofs) {
+            let Some(read) = read.map(by_number) else { continue };
+            for (number, written) in by_number(oneof) {
+                let place = &place.at(&format!("{}/{number}", oneof.name));
+                match read.get(&number) {
+                    Some(read) => self.field([read, written], place),
+                    None => self.fault(Fault::OneofFieldRemoved, place),
+                }
+            }
+        }
+    }
+
+    fn field(&mut self, fields: [&'a Field; 2], place: &Place) {
+        let is_relabeled =
+            matches!(fields.map(|field| field.label), [Some(read), Some(written)] if read != written);
+        let kinds = [0, 1].map(|side| match &fields[side].key {
+            Some(key) => Kind::Map(key, &fields[side].of),
+            None => self.kind(side, &fields[side].of, place),
+        });
+        match kinds {
+            [Kind::Map(read_key, read), Kind::Map(written_key, written)] => {
+                for (read, written) in [(read_key, written_key), (read, written)] {
+                    self.types([self.kind(0, read, place), self.kind(1, written, place)], false, place);
+                }
+            }
+            kinds => self.types(kinds, is_relabeled, place),
+        }
+    }
+
+    fn kind(&self, side: usize, name: &'a str, place: &Place) -> Kind<'a> {
+        match (scalar_group(name), self.names[side].find(&place.scopes[side], name)) {
+            (Some(group), _) => Kind::Scalar(group),
+            (_, None) => Kind::Message(name, None),
+            (_, Some((_, found))) if found.is_enum => Kind::Scalar(0),
+            (_, Some((full, found))) => found
+                .block
+                .map_entry()
+                .map_or(Kind::Message(full, Some(found)), |(key, value)| Kind::Map(key, value)),
+        }
+    }
+
+    fn types(&mut self, kinds: [Kind<'a>; 2], is_relabeled: bool, place: &Place) {
+        let fault = match kinds {
+            [Kind::Scalar(read), Kind::Scalar(written)] if read != written => Some(Fault::ScalarKind),
+            [Kind::Scalar(group), Kind::Scalar(_)] => {
+                (is_relabeled && Some(group) != scalar_group("string")).then_some(Fault::Label)
+            }
+            [Kind::Message(read, Some(reader)), Kind::Message(written, Some(writer))] => {
+                (!self.is_same_message([read, written], reader, writer, place)).then_some(Fault::NamedType)
+            }
+            [Kind::Message(read, _), Kind::Message(written, _)] => {
+                (read != written).then_some(Fault::NamedType)
+            }
+            _ => Some(Fault::Kind),
+        };
+        fault.into_iter().for_each(|fault| self.fault(fault, place));
+    }
+
+    /// The file's own messages are compared where they are declared, imported ones where they are used.
+    fn is_same_message(
+        &mut self,
+        names: [&'a str; 2],
+        reader: &Declared<'a>,
+        writer: &Declared<'a>,
+        place: &Place,
+    ) -> bool {
+        if reader.local_name != writer.local_name {
+            return false;
+        }
+        let faults = self.faults.len();
+        if (reader.is_imported || writer.is_imported) && self.assumed.insert(names) {
+            self.message(
+                reader.block,
+                writer.block,
+                &Place { path: place.path.clone(), scopes: names.map(str::to_owned) },
+            );
+        }
+        if self.faults.len() > faults {
+            self.assumed.remove(&names);
+        }
+        self.faults.len() == faults
+    }
+}
+
+fn by_number(block: &Block) -> BTreeMap<i32, &Field> {
+    block.fields.iter().map(|field| (field.number, field)).collect()
+}
+
+/// Returns each of the writer's blocks with the reader's of the same name.
+fn paired<'a>(reader: &'a [Block], writer: &'a [Block]) -> Vec<(Option<&'a Block>, &'a Block)> {
+    let [read, written] =
+        [reader, writer].map(|blocks| BTreeMap::from_iter(blocks.iter().map(|it| (it.name.as_str(), it))));
+    let names = hash_order(writer.iter().map(|block| &block.name));
+    names.into_iter().map(|name| (read.get(name).copied(), written[name])).collect()
+}
+
+enum Fault {
+    Package,
+    MessageRemoved,
+    Kind,
+    ScalarKind,
+    NamedType,
+    Label,
+    RequiredAdded,
+    RequiredRemoved,
+    OneofFieldRemoved,
+    SeveralMoved,
+    MovedToExisting,
+}
+
+impl Fault {
+    fn message(self, path: &str, Check { reader, writer, .. }: Check) -> String {
+        let at = format!("at path '{path}' in the {reader} schema");
+        let lacks = |what| format!("The {reader} schema is missing a {what} '{path}' in");
+        let (name, description) = match self {
+            Self::Package => (
+                "PACKAGE_CHANGED",
+                format!("The package at '{path}' in the {reader} schema does not match the package in"),
+            ),
+            Self::MessageRemoved => ("MESSAGE_REMOVED", lacks("MESSAGE type at path")),
+            Self::Kind => ("FIELD_KIND_CHANGED", format!("The type of a field {at} does not match")),
+            Self::ScalarKind => (
+                "FIELD_SCALAR_KIND_CHANGED",
+                format!("The kind of a SCALAR field {at} does not match its kind in"),
+            ),
+            Self::NamedType => (
+                "FIELD_NAMED_TYPE_CHANGED",
+                format!("The type of a MESSAGE field {at} does not match its type in"),
+            ),
+            Self::Label => (
+                "FIELD_NUMERIC_LABEL_CHANGED",
+                format!("The label for a NUMERIC field {at} does not match its label in"),
+            ),
+            Self::RequiredAdded => ("REQUIRED_FIELD_ADDED", format!("A required field  {at} is missing in")),
+            Self::RequiredRemoved => ("REQUIRED_FIELD_REMOVED", lacks("required field at path:")),
+            Self::OneofFieldRemoved => ("ONEOF_FIELD_REMOVED", lacks("oneof field at path")),
+            Self::SeveralMoved => (
+                "MULTIPLE_FIELDS_MOVED_TO_ONEOF",
+                format!("Multiple fields in the oneof {at} are outside a oneof in"),
+            ),
+            Self::MovedToExisting => (
+                "FIELD_MOVED_TO_EXISTING_ONEOF",
+                format!("A field in the oneof {at} is outside an existing oneof in"),
+            ),
+        };
+        format!("{{errorType:\"{name}\", description:\"{description} the {writer} schema\"}}")
+    }
+}

@@ -1,0 +1,219 @@
+//! Small applications as users write them, against an embedded broker.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use klamm_client::{
+    Consumer, ConsumerConfig, NewTopic, Producer, ProducerConfig, ProducerRecord, StartAt, TopicPartition,
+};
+use klamm_embedded::Broker;
+use klamm_streams::{
+    AsyncCalls, BoxError, HasSerde, JsonSerde, KStream, SharedSerde, Streams, StreamsBuilder, StreamsConfig,
+    Topology, unnamed,
+};
+use tokio::runtime::Handle;
+
+type Outcome<T = ()> = Result<T, BoxError>;
+
+const PATIENCE: Duration = Duration::from_secs(120);
+
+/// A broker with the topics `in`, `other` and `out`, and a reader of `out`.
+struct Stage {
+    broker: Broker,
+    producer: Producer,
+    out: Consumer,
+}
+
+impl Stage {
+    async fn new() -> Outcome<Self> {
+        let broker = Broker::start_with(&[
+            ("group.streams.initial.rebalance.delay.ms", "0"),
+            ("group.streams.assignment.interval.ms", "0"),
+            ("group.streams.min.heartbeat.interval.ms", "100"),
+            ("group.streams.heartbeat.interval.ms", "100"),
+        ])?;
+        let producer = Producer::new(ProducerConfig::new(broker.bootstrap_servers())?)?;
+        producer.admin().create_topics(&["in", "other", "out"].map(NewTopic::new), false).await?;
+        let out = Consumer::new(ConsumerConfig::new(broker.bootstrap_servers())?)?;
+        out.assign([(TopicPartition::new("out", 0), StartAt::Earliest)])?;
+        Ok(Self { broker, producer, out })
+    }
+
+    async fn start(&self, topology: Topology) -> Outcome<Streams> {
+        self.start_with(topology, &[]).await
+    }
+
+    async fn start_with(&self, topology: Topology, settings: &[(&str, &str)]) -> Outcome<Streams> {
+        let mut config = StreamsConfig::new("app", self.broker.bootstrap_servers());
+        config.set("state.dir", "")?;
+        config.set("commit.interval.ms", "50")?;
+        settings.iter().try_for_each(|(name, value)| config.set(name, value))?;
+        Ok(Streams::start(topology, config).await?)
+    }
+
+    async fn send(&self, topic: &str, key: &str, value: &str) -> Outcome {
+        self.producer.send(ProducerRecord::new(topic).key(key).value(value)).await?.await?;
+        Ok(())
+    }
+
+    /// Waits for the next value in `out`.
+    async fn next(&self, streams: &Streams) -> Outcome<Option<String>> {
+        tokio::select! {
+            ended = streams.wait() => Err(format!("the instance has ended: {ended:?}").into()),
+            record = tokio::time::timeout(PATIENCE, self.out.recv()) => {
+                Ok(record??.value().map(|value| String::from_utf8_lossy(value).into_owned()))
+            }
+        }
+    }
+}
+
+fn topology(build: impl FnOnce(KStream<String, String>)) -> Topology {
+    let builder = StreamsBuilder::new();
+    build(builder.stream("in"));
+    builder.build().unwrap()
+}
+
+#[derive(Clone, serde::Serialize, serde::Deserialize)]
+struct Order {
+    customer: String,
+    tags: HashMap<String, String>,
+}
+
+impl HasSerde for Order {
+    fn serde() -> SharedSerde<Self> {
+        JsonSerde::shared()
+    }
+}
+
+#[tokio::test]
+async fn a_foreign_key_join_finds_every_row_whose_value_has_a_hash_map() -> Outcome {
+    let stage = Stage::new().await?;
+    stage.send("other", "ada", "Ada").await?;
+    let order = r#"{"customer": "ada", "tags": {"shop": "7", "coupon": "none", "channel": "web"}}"#;
+    for id in 0..20 {
+        stage.send("in", &id.to_string(), order).await?;
+    }
+    let builder = StreamsBuilder::new();
+    let (orders, customers) =
+        (builder.table::<String, Order>("in"), builder.table::<String, String>("other"));
+    let joined = orders.join_by(&customers, |_, order| Some(order.customer.clone()), |_, name| name.clone());
+    joined.to_stream().try_map_values(|id, name| Ok(name.and(id).cloned())).to("out");
+    let streams = stage.start(builder.build()?).await?;
+    let mut missing: Vec<_> = (0..20).map(|id| Some(id.to_string())).collect();
+    while !missing.is_empty() {
+        let found = stage.next(&streams).await?;
+        missing.retain(|id| *id != found);
+    }
+    Ok(streams.close().await?)
+}
+
+async fn web_service(text: String) -> String {
+    tokio::time::sleep(Duration::from_millis(1)).await;
+    text + "!"
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_processor_waits_for_async_calls_in_all_of_tokios_ways() -> Outcome {
+    let (stage, program) = (Stage::new().await?, Handle::current());
+    stage.send("in", "key", "hello").await?;
+    let calling = topology(|lines| {
+        lines
+            .map_values(move |text| program.block_on(web_service(text.clone())))
+            .map_values(|text| {
+                tokio::task::block_in_place(|| Handle::current().block_on(web_service(text.clone())))
+            })
+            .map_values(|text| {
+                let ((answer, answered), call) = (tokio::sync::oneshot::channel(), web_service(text.clone()));
+                tokio::spawn(async move { answer.send(call.await) });
+                answered.blocking_recv().unwrap()
+            })
+            .to("out");
+    });
+    let streams = stage.start(calling).await?;
+    assert_eq!(stage.next(&streams).await?.as_deref(), Some("hello!!!"));
+    Ok(streams.close().await?)
+}
+
+#[tokio::test]
+async fn the_refusal_of_a_changed_topology_names_the_store_that_a_reset_would_abandon() -> Outcome {
+    let stage = Stage::new().await?;
+    let first = topology(|lines| drop(lines.group_by_key().count(unnamed())));
+    stage.start(first).await?.close().await?;
+    let second = topology(|lines| drop(lines.filter(|_, _| true).group_by_key().count(unnamed())));
+    let refusal = stage.start(second).await.expect_err("the store has another number").to_string();
+    assert!(
+        refusal.contains("no store for app-KSTREAM-AGGREGATE-STATE-STORE-0000000001-changelog"),
+        "{refusal}"
+    );
+    Ok(())
+}
+
+#[tokio::test]
+async fn async_calls_overlap_up_to_their_bound_and_their_results_keep_the_order() -> Outcome {
+    const BOUND: usize = 8;
+    let stage = Stage::new().await?;
+    for number in 0..3 * BOUND {
+        stage.send("in", "key", &number.to_string()).await?;
+    }
+    let (started, ended) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
+    let call = move |_: Option<&String>, text: &String| {
+        let (text, started, ended) = (text.clone(), started.clone(), ended.clone());
+        let number = started.fetch_add(1, Ordering::SeqCst);
+        assert!(number - ended.load(Ordering::SeqCst) < BOUND);
+        async move {
+            // The first call ends only after all that may overlap with it.
+            while number == 0 && ended.load(Ordering::SeqCst) < BOUND - 1 {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+            ended.fetch_add(1, Ordering::SeqCst);
+            Ok::<_, BoxError>(text)
+        }
+    };
+    let limits = AsyncCalls::at_most(BOUND).timeout(PATIENCE);
+    let calling = topology(|lines| lines.map_values_async(limits, call).to("out"));
+    // No commit comes, so the last results must be forwarded without one.
+    let streams = stage.start_with(calling, &[("commit.interval.ms", "3600000")]).await?;
+    for number in 0..3 * BOUND {
+        assert_eq!(stage.next(&streams).await?, Some(number.to_string()));
+    }
+    Ok(streams.close().await?)
+}
+
+#[tokio::test]
+async fn a_call_that_times_out_fails_with_its_own_record() -> Outcome {
+    let stage = Stage::new().await?;
+    for text in ["fine", "hangs", "fine"] {
+        stage.send("in", "key", text).await?;
+    }
+    let call = |_: Option<&String>, text: &String| {
+        let text = text.clone();
+        async move { if text == "hangs" { std::future::pending().await } else { Ok::<_, BoxError>(text) } }
+    };
+    let limits = AsyncCalls::at_most(8).timeout(Duration::from_millis(50));
+    let calling = topology(|lines| lines.map_values_async(limits, call).to("out"));
+    let error = match stage.start(calling).await {
+        Ok(streams) => streams.wait().await.unwrap_err().to_string(),
+        Err(error) => error.to_string(),
+    };
+    assert!(error.ends_with("at record in-0@1: the call has not ended within 50ms"), "{error}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_input_topic_that_is_created_again_is_read_from_its_start() -> Outcome {
+    let stage = Stage::new().await?;
+    stage.send("in", "key", "old").await?;
+    let streams = stage.start(topology(|lines| lines.to("out"))).await?;
+    assert_eq!(stage.next(&streams).await?.as_deref(), Some("old"));
+    stage.producer.admin().delete_topics(["in"]).await?;
+    stage.producer.admin().create_topics(&[NewTopic::new("in")], false).await?;
+    let producer = Producer::new(ProducerConfig::new(stage.broker.bootstrap_servers())?)?;
+    for text in ["new 0", "new 1"] {
+        drop(producer.send(ProducerRecord::new("in").value(text)).await?);
+    }
+    producer.try_flush().await?;
+    assert_eq!(stage.next(&streams).await?.as_deref(), Some("new 0"));
+    Ok(streams.close().await?)
+}

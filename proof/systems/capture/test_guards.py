@@ -1,0 +1,534 @@
+"""The guards of change capture. `Guards` runs against every database, and the other classes add what only one can do."""
+
+import json
+import os
+import re
+import signal
+import subprocess
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from typing import Any, ClassVar
+
+from pymongo import MongoClient
+
+from harness.case import Case
+from harness.cluster import Settings
+from harness.databases import Database, MariaDbWithLog, MySql, Postgres18
+from harness.launcher import http
+from harness.mongo import Mongod, ReplicaSet
+from harness.servers import PASSWORD
+from harness.waiting import becomes, until
+
+GOES_ON = {"event.processing.failure.handling.mode": "warn"}
+OVERRIDES = "snapshot.select.statement.overrides"
+
+
+class Captured(Case):
+    """A connector NAME captures the tables that begin with NAME, into the topics `NAME.test.TABLE`."""
+
+    namespace = "test"
+    key = "id"
+
+    def settings(self, name: str) -> dict[str, object]:
+        raise NotImplementedError
+
+    def create(self, table: str) -> None:
+        raise NotImplementedError
+
+    def insert(self, table: str, key: int) -> None:
+        raise NotImplementedError
+
+    def put(self, name: str, settings: Settings | None = None) -> None:
+        self.worker.put(name, self.settings(name), settings or {})
+
+    def start(self, name: str, settings: Settings | None = None) -> None:
+        """Captures a new table with the rows 1 and 2, of which the second has come in the stream."""
+        self.create(name)
+        self.insert(name, 1)
+        self.put(name, settings)
+        self.has(name, [1])
+        self.insert(name, 2)
+        self.has(name, [1, 2])
+
+    def topic(self, table: str) -> str:
+        return f"{table.partition('_')[0]}.{self.namespace}.{table}"
+
+    def rows(self, table: str) -> dict[int, Any]:
+        """Returns the rows that a reader of the topic ends with."""
+        events = self.broker.events(self.topic(table))
+        rows = {(event["after"] or event["before"])[self.key]: event["after"] for event in events}
+        return {key: row for key, row in rows.items() if row}
+
+    def has(self, table: str, keys: list[int]) -> None:
+        becomes(lambda: sorted(self.rows(table)), keys)
+
+    @contextmanager
+    def stopped(self, name: str) -> Iterator[None]:
+        self.worker.rest("PUT", f"/{name}/stop")
+        self.worker.shows(name, "[]")
+        yield
+        self.worker.rest("PUT", f"/{name}/resume")
+
+    def status(self, name: str) -> str:
+        return str(self.worker.rest("GET", f"/{name}/status")["tasks"])
+
+    def halts(self, name: str, words: str) -> None:
+        self.worker.shows(name, words)
+        until(lambda: f"task {name}-0 failed and waits for a restart" in self.worker.log())
+
+    def metric(self, name: str, metric: str) -> float | None:
+        page = http("GET", f"http://{self.worker.address}/metrics")[1]
+        found = re.search(rf'^kafka_connect_source_task_{metric}{{connector="{name}",.*}} (.*)$', page, re.MULTILINE)
+        return float(found[1]) if found else None
+
+    def gaps(self, name: str) -> dict[str, str]:
+        """Returns the ids of the gaps by their tables."""
+        return {table: gap for gap, table in re.findall(r"gap (\w{10}) in \w+\.(\w+):", self.status(name))}
+
+
+class Guards:
+    """Discovery does not look into this class, so only the subclasses of its test case run."""
+
+    class OfAll(Captured):
+        # The settings with which `empty` does not halt the task.
+        tolerant: ClassVar[Settings] = {}
+
+        def empty(self, table: str) -> None:
+            """Removes all rows without an event for any."""
+            raise NotImplementedError
+
+        def test_a_gap_outlasts_a_restart_and_ends_when_it_is_accepted(self) -> None:
+            self.start("gap", self.tolerant)
+            self.assertEqual(self.metric("gap", "gaps"), 0)
+            self.empty("gap")
+            self.insert("gap", 3)
+            self.has("gap", [1, 2, 3])
+            gaps = until(lambda: self.gaps("gap"))
+            # A later event takes the stored position past the gap, so the log does not bring it again.
+            self.insert("gap", 4)
+            self.has("gap", [1, 2, 3, 4])
+            with self.stopped("gap"):
+                self.insert("gap", 5)
+            self.has("gap", [1, 2, 3, 4, 5])
+            becomes(lambda: (self.gaps("gap"), self.metric("gap", "gaps")), (gaps, 1))
+            self.put("gap", {**self.tolerant, "gaps.accept.list": gaps["gap"]})
+            becomes(lambda: (self.gaps("gap"), self.metric("gap", "gaps")), ({}, 0))
+            until(lambda: "'gaps': '[]'" in str(self.worker.rest("GET", "/gap/offsets")))
+
+        def test_the_lag_grows_while_the_task_cannot_read_and_falls_when_it_is_idle(self) -> None:
+            def lag() -> float:
+                return self.metric("lag", "lag_seconds") or 0
+
+            self.start("lag")
+            until(lambda: self.metric("lag", "lag_seconds") is not None)
+            self.freeze(True)
+            try:
+                peak = until(lag, lambda seconds: seconds > 12)
+            finally:
+                self.freeze(False)
+            until(lag, lambda seconds: seconds < peak)
+
+        def freeze(self, is_frozen: bool) -> None:
+            raise NotImplementedError
+
+        def test_two_tables_never_share_a_topic(self) -> None:
+            self.start("twins")
+            for table, key in [("twins_客户", 1), ("twins_订单", 2)]:
+                self.create(table)
+                self.insert(table, key)
+                self.has("twins___", [1])
+            self.worker.shows("twins", "would share")
+            with self.stopped("twins"):
+                self.insert("twins_订单", 3)
+            self.worker.shows("twins", "would share")
+            self.has("twins___", [1])
+
+    class OfSql(OfAll):
+        db: Database
+        # A statement that locks a table against all readers, and one that waits.
+        lock: str
+        sleep: str
+
+        def settings(self, name: str) -> dict[str, object]:
+            login = {"hostname": "127.0.0.1", "port": self.db.port, "user": "test", "password": PASSWORD}
+            chosen = {"topic.prefix": name, "table.include.list": f"{self.namespace}.{name}(_.+)?"}
+            return {**chosen, **{f"database.{key}": value for key, value in login.items()}}
+
+        def create(self, table: str) -> None:
+            self.db.sql(f"CREATE TABLE {table} (id int PRIMARY KEY, v int)")
+
+        def insert(self, table: str, key: int) -> None:
+            self.db.sql(f"INSERT INTO {table} (id) VALUES ({key})")
+
+        def empty(self, table: str) -> None:
+            self.db.sql(f"TRUNCATE {table}")
+
+        def freeze(self, is_frozen: bool) -> None:
+            children = subprocess.run(["pgrep", "-P", str(self.db.process.pid)], capture_output=True, check=False)
+            for process in [self.db.process.pid, *map(int, children.stdout.split())]:
+                with suppress(ProcessLookupError):
+                    os.kill(process, signal.SIGSTOP if is_frozen else signal.SIGCONT)
+
+        @contextmanager
+        def holding(self, statements: str) -> Iterator[None]:
+            """Keeps a session open that has run these statements."""
+
+            def hold() -> None:
+                with suppress(OSError):
+                    self.db.sql(f"{statements}; SELECT {self.sleep}(600)")
+
+            holder = threading.Thread(target=hold)
+            holder.start()
+            session = until(self.sleeper)
+            try:
+                yield
+            finally:
+                self.end_session(session)
+                holder.join()
+
+        def sleeper(self) -> str:
+            raise NotImplementedError
+
+        def end_session(self, session: str) -> None:
+            raise NotImplementedError
+
+        def test_a_newly_included_table_is_read_with_its_own_query(self) -> None:
+            self.create("own_late")
+            self.db.sql("INSERT INTO own_late VALUES (1, 1), (2, 0), (3, 1)")
+            self.start("own", {"table.include.list": f"{self.namespace}.own"})
+            table = f"{self.namespace}.own_late"
+            query = {OVERRIDES: table, f"{OVERRIDES}.{table}": f"SELECT * FROM {table} WHERE v = 1"}
+            self.put("own", {**query, "incremental.snapshot.chunk.size": 1})
+            self.has("own_late", [1, 3])
+
+        def test_a_locked_table_holds_no_other_back(self) -> None:
+            self.create("locks_held")
+            self.insert("locks_held", 1)
+            self.db.sql("CREATE TABLE signals (id varchar(42) PRIMARY KEY, type varchar(32), data text)")
+            self.start("locks", {"signal.data.collection": f"{self.namespace}.signals"})
+            request = json.dumps({"data-collections": [f"{self.namespace}.locks_held"]})
+            with self.holding(self.lock.format("locks_held")):
+                self.db.sql(f"INSERT INTO signals VALUES ('1', 'execute-snapshot', '{request}')")
+                self.insert("locks", 3)
+                self.has("locks", [1, 2, 3])
+                self.worker.shows("locks", "snapshot of")
+            becomes(lambda: len(self.broker.events(self.topic("locks_held"))), 2)
+
+        def test_a_null_in_a_column_with_a_default_is_kept_or_warned_of(self) -> None:
+            self.db.sql("CREATE TABLE nulls (id int PRIMARY KEY, v int DEFAULT 7); INSERT INTO nulls VALUES (1, NULL)")
+            self.put("nulls")
+            self.worker.shows("nulls", "replace.null.with.default=false")
+            self.worker.put("kept", self.settings("nulls"), self.own_class, {"topic.prefix": "kept"})
+            events = until(lambda: self.broker.events(f"kept.{self.namespace}.nulls"))
+            self.assertEqual(events[0]["after"], {"id": 1, "v": None})
+
+        own_class: Settings
+
+
+class OfPostgres(Guards.OfSql):
+    namespace = "public"
+    lock = "BEGIN; LOCK TABLE {}"
+    sleep = "pg_sleep"
+    own_class: ClassVar = {"connector.class": "postgres-source", "slot.name": "kept", "publication.name": "kept"}
+
+    @classmethod
+    def setUpClass(cls) -> None:
+        super().setUpClass()
+        cls.db = Postgres18()
+        cls.addClassCleanup(cls.db.kill)
+
+    def settings(self, name: str) -> dict[str, object]:
+        own = {"database.dbname": "test", "slot.name": name, "publication.name": name}
+        return super().settings(name) | own | {"connector.class": "io.debezium.connector.postgresql.PostgresConnector"}
+
+    def sleeper(self) -> str:
+        return self.db.sql("SELECT pid FROM pg_stat_activity WHERE wait_event = 'PgSleep'")
+
+    def end_session(self, session: str) -> None:
+        self.db.sql(f"SELECT pg_terminate_backend({session})")
+
+    def test_a_value_that_cannot_be_sent_halts_the_task_and_is_kept(self) -> None:
+        self.db.sql("CREATE TABLE nan_b (id int PRIMARY KEY, v numeric(9,2))")
+        strict = {"event.converting.failure.handling.mode": "fail"}
+        self.start("nan", strict)
+        self.db.sql("INSERT INTO nan_b VALUES (1, 'NaN'); INSERT INTO nan VALUES (3)")
+        self.halts("nan", "has kept its position")
+        self.put("nan", {**strict, "decimal.handling.mode": "string"})
+        self.has("nan_b", [1])
+        self.has("nan", [1, 2, 3])
+
+
+class OfMySql(Guards.OfSql):
+    """Without GTIDs, as MySQL 8 comes."""
+
+    lock = "LOCK TABLES {} WRITE"
+    sleep = "SLEEP"
+    own_class: ClassVar = {"connector.class": "mysql-source"}
+
+    @classmethod
+    def server(cls) -> MySql:
+        return MySql("--binlog-row-metadata=MINIMAL", "--skip-performance-schema", "--gtid-mode=OFF")
+
+    @classmethod
+    def setUpClass(cls) -> None:
+        super().setUpClass()
+        cls.db = cls.server()
+        cls.addClassCleanup(cls.db.kill)
+
+    def settings(self, name: str) -> dict[str, object]:
+        return super().settings(name) | {"connector.class": "io.debezium.connector.mysql.MySqlConnector"}
+
+    def sleeper(self) -> str:
+        return self.db.admin("SELECT id FROM information_schema.processlist WHERE state = 'User sleep'")
+
+    def end_session(self, session: str) -> None:
+        self.db.admin(f"KILL {session}")
+
+    def test_a_change_without_its_row_halts_the_task_until_a_setting_stops_its_table(self) -> None:
+        self.create("image_bad")
+        self.insert("image_bad", 1)
+        self.start("image")
+        self.db.admin("SET binlog_row_image = MINIMAL; UPDATE image_bad SET v = 2")
+        self.insert("image", 3)
+        self.halts("image", "has kept its position")
+        self.has("image", [1, 2])
+        self.put("image", GOES_ON)
+        self.has("image", [1, 2, 3])
+        becomes(lambda: self.metric("image", "gaps"), 1)
+        self.put("image", {**GOES_ON, "snapshot.request.id": 1, "snapshot.request.tables": "test.image_bad"})
+        becomes(lambda: self.rows("image_bad"), {1: {"id": 1, "v": 2}})
+        self.worker.shows("image", "deleted meanwhile have no events")
+
+    def test_a_logged_statement_that_only_reads_a_table_does_not_halt_the_task(self) -> None:
+        self.db.sql("CREATE TABLE stats (id int PRIMARY KEY, n int); INSERT INTO stats VALUES (1, 0)")
+        self.start("joined")
+        self.db.admin("SET binlog_format = STATEMENT; UPDATE stats JOIN joined USING (id) SET n = 1")
+        self.insert("joined", 3)
+        self.has("joined", [1, 2, 3])
+
+    def test_a_table_that_is_swapped_in_during_the_first_snapshot_is_read_again(self) -> None:
+        for table in ["swap", "swap_t", "ghost"]:
+            self.create(table)
+        self.db.sql("INSERT INTO swap (id) VALUES (1); INSERT INTO swap_t (id) VALUES (1), (2), (3)")
+        query = "SELECT * FROM test.swap WHERE GET_LOCK('swap', 600)"
+        with self.holding("DO GET_LOCK('swap', 0)"):
+            self.put("swap", {OVERRIDES: "test.swap", f"{OVERRIDES}.test.swap": query})
+            until(lambda: self.db.admin("SELECT id FROM information_schema.processlist WHERE state = 'User lock'"))
+            self.db.sql("INSERT INTO ghost SELECT * FROM swap_t; RENAME TABLE swap_t TO retired, ghost TO swap_t")
+        self.has("swap_t", [1, 2, 3])
+
+    def test_rows_that_go_without_events_are_gaps(self) -> None:
+        parts = "PARTITION BY RANGE (id) (PARTITION p0 VALUES LESS THAN (2), PARTITION p1 VALUES LESS THAN (9))"
+        steps = {
+            "gone_restored": "DROP TABLE gone_restored; CREATE TABLE gone_restored (id int PRIMARY KEY)",
+            "gone_exchanged": "ALTER TABLE parted EXCHANGE PARTITION p1 WITH TABLE gone_exchanged",
+            "gone_renamed": "RENAME TABLE gone_renamed TO elsewhere",
+            **self.further_losses,
+        }
+        for table in [*steps, "gone_altered"]:
+            self.create(table)
+        self.db.sql(f"CREATE TABLE parted (id int PRIMARY KEY, v int) {parts}")
+        self.start("gone")
+        self.db.sql(";".join(["ALTER TABLE gone_altered ADD w int", *steps.values()]))
+        becomes(lambda: set(self.gaps("gone")), set(steps))
+
+    further_losses: ClassVar[Settings] = {}
+
+    def test_a_misread_definition_is_corrected_or_is_a_gap(self) -> None:
+        def keys(table: str) -> list[Any]:
+            lines = self.broker.tool("consume", self.topic(table), "--until-end", "-f", "%k\n").splitlines()
+            return [json.loads(line)["payload"] for line in lines if line.startswith("{")]
+
+        for table in ["ddl_near", "ddl_far"]:
+            self.db.sql(f"CREATE TABLE {table} (id int PRIMARY KEY, n int NOT NULL, UNIQUE (n))")
+        self.start("ddl")
+        self.db.sql("ALTER TABLE ddl_near DROP PRIMARY KEY; INSERT INTO ddl_near VALUES (1, 7)")
+        becomes(lambda: keys("ddl_near"), [{"n": 7}])
+        with self.stopped("ddl"):
+            self.db.admin("ALTER TABLE ddl_far DROP PRIMARY KEY; INSERT INTO ddl_far VALUES (1, 7); FLUSH BINARY LOGS")
+        becomes(lambda: set(self.gaps("ddl")), {"ddl_far"})
+        self.db.sql("INSERT INTO ddl_far VALUES (2, 8)")
+        becomes(lambda: keys("ddl_far")[-1:], [{"n": 8}])
+
+    def test_chunks_are_read_while_every_moment_has_an_open_writer(self) -> None:
+        def write(key: int) -> None:
+            while not done.is_set():
+                self.db.sql(f"BEGIN; UPDATE busy_t SET v = v + 1 WHERE id = {key}; DO SLEEP(0.1); COMMIT;" * 10)
+
+        self.create("busy_t")
+        self.db.sql("INSERT INTO busy_t VALUES " + ",".join(f"({key}, 0)" for key in range(100)))
+        self.start("busy", {"table.include.list": "test.busy"})
+        done = threading.Event()
+        writers = [threading.Thread(target=write, args=[key]) for key in range(0, 100, 12)]
+        for writer in writers:
+            writer.start()
+        try:
+            self.put("busy", {"incremental.snapshot.chunk.size": 40})
+            self.has("busy_t", list(range(100)))
+        finally:
+            done.set()
+            for writer in writers:
+                writer.join()
+        table = self.db.sql("SELECT id, v FROM busy_t ORDER BY id").splitlines()
+        becomes(lambda: [f"{key}|{row['v']}" for key, row in sorted(self.rows("busy_t").items())], table)
+
+    def test_the_converter_gives_a_boolean_one_type(self) -> None:
+        kind = "io.debezium.connector.binlog.converters.TinyIntOneToBooleanConverter"
+        columns = "(id int PRIMARY KEY, paid boolean, n tinyint)"
+        self.db.sql(f"CREATE TABLE bool_old {columns}; INSERT INTO bool_old VALUES (1, TRUE, 1)")
+        self.start("bool", {"converters": "b", "b.type": kind})
+        self.db.sql(f"CREATE TABLE bool_new {columns}; INSERT INTO bool_new VALUES (1, TRUE, 1)")
+        for table in ["bool_old", "bool_new"]:
+            becomes(lambda table=table: json.dumps(self.rows(table)), '{"1": {"id": 1, "paid": true, "n": 1}}')
+        self.assertNotIn("warnings", str(self.worker.rest("GET", "/bool/status")))
+
+
+class OfMariaDb(OfMySql):
+    further_losses: ClassVar = {
+        "gone_ignored": "ALTER IGNORE TABLE gone_ignored ADD UNIQUE (v)",
+        "gone_replaced": "CREATE OR REPLACE TABLE gone_replaced (id int PRIMARY KEY)",
+        "gone_child": "ALTER TABLE gone_child ADD FOREIGN KEY (v) REFERENCES gone (id) ON DELETE CASCADE",
+    }
+
+    @classmethod
+    def server(cls) -> MySql:
+        return MariaDbWithLog("--binlog-row-metadata=NO_LOG")
+
+    def test_rows_that_are_rolled_back_stay_out_or_are_a_gap(self) -> None:
+        def undo(rows: str) -> str:
+            return f"INSERT INTO undone (id) {rows}; CREATE TEMPORARY TABLE x (i int); DROP TEMPORARY TABLE x; ROLLBACK"
+
+        self.db.sql("CREATE TABLE undone_plain (id int PRIMARY KEY) ENGINE = MyISAM")
+        self.start("undone")
+        self.db.sql(f"BEGIN; INSERT INTO undone_plain VALUES (1); {undo('VALUES (3)')}")
+        self.db.sql(f"BEGIN; INSERT INTO undone (id) VALUES (4); SAVEPOINT s; {undo('VALUES (5)')} TO s; COMMIT")
+        self.insert("undone", 6)
+        self.has("undone", [1, 2, 4, 6])
+        self.has("undone_plain", [1])
+        large = f"BEGIN; {undo('SELECT seq FROM seq_100_to_3000')}"
+        with self.stopped("undone"):
+            self.put("undone", {"binlog.buffer.size": 10_000})
+        self.db.sql(f"{large}; INSERT INTO undone (id) VALUES (7)")
+        self.has("undone", [1, 2, 4, 6, 7])
+        self.assertEqual(self.gaps("undone"), {})
+        with self.stopped("undone"):
+            self.put("undone")
+        self.db.sql(large)
+        becomes(lambda: set(self.gaps("undone")), {"undone"})
+
+    def test_hidden_hashes_and_dropped_sequences_do_not_halt_a_task_that_is_behind(self) -> None:
+        self.db.sql("CREATE TABLE behind_urls (id int PRIMARY KEY, url text, n int, UNIQUE (url))")
+        self.start("behind")
+        with self.stopped("behind"):
+            self.db.sql("""INSERT INTO behind_urls VALUES (1, 'a', 1); ALTER TABLE behind_urls MODIFY n bigint;
+                CREATE SEQUENCE behind_numbers; DO NEXTVAL(behind_numbers); DROP SEQUENCE behind_numbers;
+                INSERT INTO behind_urls VALUES (2, 'b', 1)""")
+        self.has("behind_urls", [1, 2])
+
+
+class MongoCaptured(Captured):
+    key = "_id"
+    url: str
+    client: MongoClient[dict[str, Any]]
+
+    def settings(self, name: str) -> dict[str, object]:
+        chosen = {"topic.prefix": name, "collection.include.list": f"test.{name}(_.+)?"}
+        return {"connector.class": "mongodb-source", "mongodb.connection.string": self.url, **chosen}
+
+    def create(self, table: str) -> None:
+        self.client.test.create_collection(table)
+
+    def insert(self, table: str, key: int) -> None:
+        self.client.test[table].insert_one({"_id": key})
+
+
+class OfMongoDb(MongoCaptured, Guards.OfAll):
+    tolerant: ClassVar = {"collection.drop.behavior": "warn"}
+
+    @classmethod
+    def setUpClass(cls) -> None:
+        super().setUpClass()
+        cls.mongo = ReplicaSet("--setParameter=periodicNoopIntervalSecs=1")
+        cls.url, cls.client = cls.mongo.url, cls.mongo.client
+        cls.addClassCleanup(cls.mongo.kill)
+
+    def empty(self, table: str) -> None:
+        self.client.test[table].drop()
+
+    def freeze(self, is_frozen: bool) -> None:
+        self.mongo.members[0].process.send_signal(signal.SIGSTOP if is_frozen else signal.SIGCONT)
+
+    def test_the_server_leaves_out_the_changes_of_other_collections(self) -> None:
+        def megabytes_sent_for(collection: str, key: int) -> int:
+            before = self.client.admin.command("serverStatus")["network"]["bytesOut"]
+            for _ in range(100):
+                self.client.test[collection].update_one({"_id": 1}, {"$inc": {"n": 1}})
+            self.insert("narrow", key)
+            self.has("narrow", list(range(1, key + 1)))
+            return (self.client.admin.command("serverStatus")["network"]["bytesOut"] - before) // 10**6
+
+        large = {"_id": 1, "n": 0, "text": "x" * 500_000}
+        self.client.test.old.insert_one(large)
+        self.start("narrow")
+        # The stream leaves nothing out in the second in which it was opened.
+        opened = self.client.admin.command("hello")["$clusterTime"]["clusterTime"].time
+        until(lambda: self.client.admin.command("hello")["$clusterTime"]["clusterTime"].time > opened)
+        self.assertEqual(megabytes_sent_for("old", 3), 0)
+        self.client.test.new.insert_one(large)
+        megabytes_sent_for("new", 4)
+        opened = self.client.admin.command("hello")["$clusterTime"]["clusterTime"].time
+        until(lambda: self.client.admin.command("hello")["$clusterTime"]["clusterTime"].time > opened)
+        self.assertEqual(megabytes_sent_for("new", 5), 0)
+        self.client.test.old.rename("narrow_old")
+        self.halts("narrow", "test.old was renamed")
+
+    def test_an_aggregation_into_a_collection_that_is_left_out_does_not_halt_the_task(self) -> None:
+        self.start("summed", {"collection.include.list": "test.(summed|tmp.*)"})
+        self.client.test.summed.aggregate([{"$out": "sums"}])
+        self.insert("summed", 3)
+        self.has("summed", [1, 2, 3])
+
+
+class OfShards(MongoCaptured):
+    @classmethod
+    def setUpClass(cls) -> None:
+        super().setUpClass()
+        quick = "--setParameter=periodicNoopIntervalSecs=1"
+        config, shard = ReplicaSet("--configsvr", quick, name="config"), ReplicaSet("--shardsvr", quick, name="one")
+        router = Mongod(f"--configdb=config/{config.hosts}", program="mongos")
+        cls.url, cls.client = f"mongodb://{router.address}", MongoClient(router.address)
+        for end in [config.kill, shard.kill, router.kill, cls.client.close]:
+            cls.addClassCleanup(end)
+        cls.client.admin.command("addShard", f"one/{shard.hosts}")
+        cls.client.admin.command("transitionFromDedicatedConfigServer")
+
+    def shard(self, database: str, collection: str) -> None:
+        """Puts the regions before `m` on one shard, and the others on the second."""
+        name = f"{database}.{collection}"
+        self.client.admin.command("enableSharding", database, primaryShard="one")
+        self.client.admin.command("shardCollection", name, key={"region": 1})
+        self.client.admin.command("split", name, middle={"region": "m"})
+        self.client.admin.command("moveChunk", name, find={"region": "z"}, to="config")
+
+    def test_documents_whose_shard_keys_change_reach_the_topic_and_a_sharded_copy(self) -> None:
+        def documents(database: str) -> dict[int, Any]:
+            return {document["_id"]: document for document in self.client[database].orders.find()}
+
+        for database in ["test", "copy"]:
+            self.shard(database, "orders")
+        orders = self.client.test.orders
+        orders.insert_many([{"_id": key, "region": "a"} for key in range(1, 6)] + [{"_id": 6, "region": "z"}])
+        self.put("orders")
+        self.has("orders", [1, 2, 3, 4, 5, 6])
+        orders.update_one({"_id": 1, "region": "a"}, {"$set": {"region": "b", "state": "paid"}})
+        with self.client.start_session() as session, session.start_transaction():
+            orders.update_one({"_id": 2, "region": "a"}, {"$set": {"state": "paid"}}, session=session)
+            orders.update_one({"_id": 3, "region": "a"}, {"$set": {"region": "z"}}, session=session)
+            orders.update_one({"_id": 6, "region": "z"}, {"$set": {"region": "a"}}, session=session)
+            orders.delete_one({"_id": 4, "region": "a"}, session=session)
+        orders.insert_one({"_id": 7, "region": "a"})
+        becomes(lambda: self.rows("orders"), documents("test"))
+        sink = {"connector.class": "mongodb-sink", "mongodb.connection.string": self.url, "database": "copy"}
+        self.worker.put("copy", sink, {"topics": self.topic("orders"), "collection": "orders"})
+        becomes(lambda: documents("copy"), documents("test"))
