@@ -3,8 +3,11 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
-use super::scanner::{Error, Problem, Scanner, Sink, TOO_DEEP, Token, unquoted, utf8};
+use super::scanner::{Error, Problem, Scanner, Sink, Token, unquoted, utf8};
 use crate::limits::JSON_DEPTH_MAX;
+
+const DEEPER_THAN_MAX: Problem = "the JSON is nested deeper than 128 levels";
+const _: () = assert!(JSON_DEPTH_MAX == 128, "the message names the limit");
 
 /// The text of one well-formed JSON value.
 #[derive(Clone, Copy)]
@@ -89,7 +92,7 @@ impl<'j> Raw<'j> {
     pub fn open(self) -> Result<Level<'j>, Error> {
         let fault = |problem| Error::new(problem, self.json.as_bytes(), 0);
         match self.json.as_bytes()[0] {
-            _ if self.depth >= JSON_DEPTH_MAX => Err(fault(TOO_DEEP)),
+            _ if self.depth >= JSON_DEPTH_MAX => Err(fault(DEEPER_THAN_MAX)),
             b'n' => Ok(Level::Null),
             first @ (b't' | b'f') => Ok(Level::Boolean(first == b't')),
             b'"' => {

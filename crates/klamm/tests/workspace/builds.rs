@@ -15,12 +15,14 @@ fn packages_with_features(selection: &str) -> BTreeSet<String> {
 fn the_tests_of_one_crate_compile_nothing_again() {
     let all = packages_with_features("--workspace");
     let mut broken = BTreeSet::new();
-    // These two are built without the services by default, so that a user's test stays small.
-    let is_lean = |name: &str| name.ends_with("features") || ["node", "embedded"].contains(&name);
-    for member in members().iter().filter(|member| !is_lean(&member.name)) {
+    // A crate's tests get these two small ones without the services. With them, each would wait for the console.
+    let is_lean =
+        |line: &&String| ["klamm-node ", "klamm-embedded "].iter().any(|name| line.starts_with(name));
+    for member in members().iter().filter(|member| !member.name.ends_with("features")) {
         let prefix = if member.name == "klamm" { "" } else { "klamm-" };
         let own = packages_with_features(&format!("--package={prefix}{}", member.name));
-        broken.extend(own.difference(&all).map(|line| format!("{line} in the tests of {}", member.name)));
+        let again = own.difference(&all).filter(|line| !is_lean(line));
+        broken.extend(again.map(|line| format!("{line} in the tests of {}", member.name)));
     }
     let rule = "each package has the features that `cargo tree --workspace -f '{p} {f}'` shows: name them in \
         proof/features, or in proof/own-features for a crate of Klamm's";

@@ -47,7 +47,7 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ("connectors", &["formats", "iceberg", "columns", "remote", "connect-api", "client", "net", "http"]),
     ("registry", &["serdes", "formats", "client", "security", "net", "http"]),
     ("rest", &["registry", "client", "net", "http"]),
-    ("converters", &["connect-api", "serdes", "formats", "http"]),
+    ("converters", &["connect-api", "registry", "serdes", "formats", "http"]),
     (
         "node",
         &[

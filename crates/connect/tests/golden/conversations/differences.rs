@@ -66,7 +66,7 @@ impl Scenario {
         // Every transform has a logger from the start, not only once its class is loaded.
         // So Klamm may name more loggers, but only below the one that was changed.
         let changed = items(&recorded["body"]);
-        if let Some(logger) = path.strip_prefix("/admin/loggers/")
+        if let Some(logger) = path.strip_prefix("/admin/loggers/").and_then(|rest| rest.split('?').next())
             && changed.len() > 1
             && items(&actual["body"]).iter().all(|name| logger == "root" || text(name).starts_with(logger))
             && changed.iter().all(|it| items(&actual["body"]).contains(it))
