@@ -23,8 +23,10 @@ const READ_BY_THE_START: &[&str] = &[
     "klamm.rest.config.file",
     "klamm.rest.listener",
 ];
-/// Settings that store the state of an operation, and are read from the metadata.
-const READ_FROM_METADATA: &[&str] = &["klamm.balance.replication.throttled.rates", "klamm.mirror.state"];
+/// Topic settings that have a type of their own in the metadata.
+const READ_FROM_METADATA: &[&str] = &["klamm.mirror.state"];
+/// Settings in which the balancer keeps its state. It reads them as a client.
+const READ_BY_THE_BALANCER: &[&str] = &["klamm.balance.replication.throttled.rates"];
 
 /// Settings that the binary passes on to the web console.
 const READ_FOR_THE_CONSOLE: &[&str] = &[
@@ -62,6 +64,7 @@ fn read_by_brokers() -> BTreeSet<&'static str> {
         .extend(table::all(Scope::Broker).map(|it| it.name).filter(|name| is_for_the_registrys_client(name)));
     names.extend(crate::RemoteConfig::NAMES);
     names.extend(READ_FOR_THE_CONSOLE);
+    names.extend(READ_BY_THE_BALANCER);
     names.extend(SecurityConfig::NAMES);
     names.extend(crate::security_config::TEXT_NAMES);
     for name in names.clone() {
