@@ -22,7 +22,8 @@ pub(crate) fn reached((library, own): Described<'_>, (inner, lines): Described<'
     for line in lines {
         let Some((before, rest)) = line.split_once(&format!("{inner}::")) else { continue };
         let (path, after) = rest.split_at(rest.find(|c| !is_in_name(c) && c != ':').unwrap_or(rest.len()));
-        let path: Vec<&str> = path.split("::").skip_while(|name| !is_exported(name)).collect();
+        let path: Vec<&str> =
+            path.split("::").skip_while(|name| !is_exported(name.trim_end_matches(':'))).collect();
         if !path.is_empty() {
             reached.push(format!("{before}{library}::{}{after}", path.join("::")));
             names.extend(path.into_iter().map(|name| name.trim_end_matches(':')));
@@ -40,7 +41,12 @@ pub(crate) fn reached((library, own): Described<'_>, (inner, lines): Described<'
 fn subject(line: &str) -> Option<&str> {
     let rest = match line.strip_prefix("whole ") {
         Some(shape) => shape.split_once(' ')?.1,
-        None => line.strip_prefix("impl")?.split_once(" for ")?.1,
+        None => {
+            let header = line.strip_prefix("impl")?;
+            // An inherent implementation names its type first, or after its parameters.
+            let inherent = || header.strip_prefix(' ').or_else(|| Some(header.split_once("> ")?.1));
+            header.split_once(" for ").map(|(_, subject)| subject).or_else(inherent)?
+        }
     };
     rest.split(|c| !is_in_name(c)).next()
 }
