@@ -1,6 +1,6 @@
-//! Where a share group begins, and the ISO 8601 durations that can say so.
+//! The starting offset of a share group, and the ISO 8601 durations that can give it.
 
-/// Where a share group begins with a partition that it has never consumed.
+/// The starting offset of a share group in a partition that it has never consumed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OffsetReset {
     /// At the log start.

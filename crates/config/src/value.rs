@@ -42,7 +42,7 @@ pub enum Value {
 }
 
 impl Validity {
-    /// What is wrong with a value, if anything is.
+    /// Returns the reason if the value is not allowed.
     pub(crate) fn check(&self, value: &Value) -> Result<(), String> {
         let allowed = match value {
             Value::Null | Value::Boolean(_) => true,

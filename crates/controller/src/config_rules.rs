@@ -1,4 +1,4 @@
-//! What the controller asks the table of settings.
+//! The controller's interface to the table of settings.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ pub trait ConfigRules: Send + Sync {
     /// Whether the setting is a list, so that entries can be appended and subtracted.
     fn is_list(&self, kind: ConfigResourceType, name: &str) -> bool;
 
-    /// What holds where no dynamic setting does: from this node's file, or the built-in default.
+    /// Returns the value without dynamic settings: from this node's file, or the built-in default.
     fn static_value(&self, kind: ConfigResourceType, name: &str) -> Option<String>;
 
     /// Returns the value of a topic's setting that is a number; `None` if the text is not valid.

@@ -106,7 +106,7 @@ pub struct ShareStateStart {
     pub partitions: Vec<StartingPartition>,
 }
 
-/// A partition that a share group begins to consume, or begins anew.
+/// A partition that a share group begins to consume, or begins again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StartingPartition {
     /// The topic.

@@ -10,7 +10,7 @@ pub(crate) const PARTITIONS: i32 = 2;
 pub(crate) const INPUT: &str = TOPICS[0];
 /// The topic that copiers and the Streams application write.
 pub(crate) const OUTPUT: &str = TOPICS[1];
-/// The group with members of both protocols. Its epochs are not checked, since they begin anew when
+/// The group with members of both protocols. Its epochs are not checked, since they start again when
 /// it changes its protocol while it is empty.
 pub(crate) const MIGRATING_GROUP: &str = "migrating";
 /// The topic that allows unclean elections.

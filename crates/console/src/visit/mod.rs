@@ -1,4 +1,4 @@
-//! What a page knows of its request: the console of its cluster, the visitor, and the address.
+//! The context of a page's request: the console of its cluster, the visitor, and the address.
 
 pub(crate) mod audit;
 pub(crate) mod place;

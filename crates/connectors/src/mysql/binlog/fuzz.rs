@@ -51,7 +51,7 @@ impl Parsers {
     }
 }
 
-/// What the events so far have said about tables.
+/// The tables that the events so far have described.
 struct Tables {
     is_mariadb: bool,
     catalog: Catalog,
