@@ -1,6 +1,7 @@
-"""Names the test that runs each block of commands on the pages of "Start" and "Run in production".
+"""Names the test that runs each block of commands in the how-to guides "Start" and "Run in production".
 
 As a program it fails if a block has no test. The tests of this folder get their blocks from the fixture `blocks`.
+proof/systems/tutorials runs all blocks of the tutorials and the concept pages.
 """
 
 import re
@@ -69,8 +70,10 @@ def blocks_of(test):
 
 
 def pages():
-    sections = dict(re.findall(r"^## ([^\n]*)\n([^#]*)", (ROOT / "docs/README.md").read_text(), re.MULTILINE))
-    return {page for name in SECTIONS for page in re.findall(r"\]\(([\w/-]+\.md)\)", sections[name])}
+    """Returns the pages that docs/README.md lists under the headings of SECTIONS."""
+    _, *parts = re.split(r"^#+ (.*)\n", (ROOT / "docs/README.md").read_text(), flags=re.MULTILINE)
+    sections = dict(zip(parts[::2], parts[1::2], strict=True))
+    return {page for name in SECTIONS for page in re.findall(r"\]\(([\w/-]+\.md)(?:#[\w-]+)?\)", sections[name])}
 
 
 def faults():
