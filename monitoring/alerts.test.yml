@@ -135,3 +135,11 @@ tests:
     promql_expr_test:
       - {eval_time: 30m, expr: ALERTS, exp_samples: []}
       - {eval_time: 90m, expr: 'count(ALERTS{alertname="KlammCaptureFallsBehind", alertstate="firing"})', exp_samples: [{labels: '{}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'klamm_backup_state{state="ok"}', values: 1x30 0x90}
+      - {series: 'klamm_backup_state{state="overdue"}', values: 0x30 1x90}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - {eval_time: 90m, expr: 'count(ALERTS{alertname="KlammBackupFails", alertstate="firing"})', exp_samples: [{labels: '{}', value: 1}]}

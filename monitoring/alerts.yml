@@ -155,3 +155,11 @@ groups:
         annotations:
           summary: "The connector {{ $labels.connector }} is more than 15 minutes behind its database"
           description: Run klamm connect describe.
+
+      - alert: KlammBackupFails
+        expr: max by (job, location) (klamm_backup_state{state=~"failing|overdue"}) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The backup to {{ $labels.location }} has no recent whole restore point, or has a gap"
+          description: Run klamm backup status.

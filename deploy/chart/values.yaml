@@ -115,3 +115,18 @@ console:
   hosts: []
   resources:
     requests: {cpu: 50m, memory: 64Mi}
+
+backup:
+  enabled: false
+  # A bucket's URL, or a folder on one of the volumes below.
+  to: ""
+  # The store's settings, such as endpoint and credentials.file.
+  store: {}
+  # Further options of `klamm backup`, such as --retention=30d.
+  args: []
+  resources:
+    requests: {cpu: 100m, memory: 256Mi}
+  # For credentials, the key of an encrypted backup, and a folder.
+  env: []
+  volumes: []
+  volumeMounts: []

@@ -286,6 +286,8 @@ def test_the_manuals_secure_cluster_is_installed_and_deleted(operator, blocks, c
         ("external.enabled=true,external.type=LoadBalancer,auth.secretName=users", "a name of its own"),
         (r"settings.log\.dirs=/data", "the chart sets log.dirs itself"),
         (r"settings.controller\.quorum\.voters=1@a:1", "the chart decides controller.quorum.voters"),
+        ("backup.enabled=true", "backup.to names no location"),
+        ("backup.enabled=true,backup.to=/tmp/backup", "lost with its pod"),
     ],
 )
 def test_contradicting_values_are_refused(values, reason):
@@ -295,7 +297,9 @@ def test_contradicting_values_are_refused(values, reason):
 def test_load_balancers_get_their_names_and_pass_the_api_server(plane, tmp_path):
     external = {"enabled": True, "type": "LoadBalancer", "host": "kafka-{id}.example.com", "allowAnonymous": True}
     external |= {"annotations": {"dns.example.com/name": "kafka-{id}.example.com"}, "sourceRanges": ["10.0.0.0/8"]}
-    (tmp_path / "values.json").write_text(json.dumps({"external": external, "replicas": 5, "controllers": 5}))
+    backup = {"enabled": True, "to": "s3://bucket/prod", "store": {"region": "north"}, "args": ["--retention=30d"]}
+    values = {"external": external, "replicas": 5, "controllers": 5, "backup": backup}
+    (tmp_path / "values.json").write_text(json.dumps(values))
     objects = run("helm", "template", artifact("chart"), "--values", tmp_path / "values.json")
     assert '"kafka-4.example.com"' in objects and "EXTERNAL://kafka-@KLAMM_POD_ID@.example.com:9094" in objects
     place = ["--kubeconfig", plane.config, "--cache-dir", tmp_path]

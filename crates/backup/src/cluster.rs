@@ -12,6 +12,7 @@ use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use klamm_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use klamm_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use klamm_protocol::messages::{DescribeConfigsRequest, ListOffsetsRequest};
+use klamm_records::{AnyBatch, any_batches};
 use tokio::time::{Instant, sleep};
 
 use crate::Error;
@@ -143,14 +144,45 @@ async fn list_offsets(
 }
 
 /// Returns a fetch without a session, for aborted and open transactions too.
-pub(crate) fn fetch<'a>(offsets: impl Iterator<Item = (&'a Led, i64)>) -> Fetch<'a> {
+pub(crate) fn fetch<'a>(offsets: impl Iterator<Item = (&'a Led, i64)>, bytes_max: usize) -> Fetch<'a> {
     let partitions = offsets.map(|(led, offset)| FetchFrom {
         name: &led.name,
         topic_id: led.topic_id,
         leader_epoch: led.leader_epoch,
         offset,
     });
-    Fetch::new(partitions.collect(), FETCH_BYTES as i32, FETCH_WAIT_MS)
+    Fetch::new(partitions.collect(), bytes_max.min(FETCH_BYTES) as i32, FETCH_WAIT_MS)
+}
+
+/// Calls `take` with the batches of a partition that hold these offsets, in order.
+pub(crate) async fn read(
+    admin: &Admin,
+    led: &Led,
+    mut offsets: Range<i64>,
+    mut take: impl FnMut(&AnyBatch<'_>) -> Result<(), Error>,
+) -> Result<(), Error> {
+    let failed = |reason: String| Error::Cluster(format!("{} cannot be read: {reason}", led.name));
+    let leader = led.leader.ok_or_else(|| failed("it has no leader".to_owned()))?;
+    let (connection, mut buffer) = (admin.dedicated_connection(leader).await?, Vec::new());
+    while !offsets.is_empty() {
+        let fetched =
+            fetch([(led, offsets.start)].into_iter(), FETCH_BYTES).send(&connection, buffer).await?;
+        let answer = fetched.partitions.first().ok_or_else(|| failed(answered(fetched.error_code)))?;
+        answer.error_code.check().map_err(|code| failed(answered(code)))?;
+        let before = offsets.start;
+        for batch in any_batches(fetched.batches(answer)) {
+            let batch = batch.map_err(|error| failed(error.to_string()))?;
+            if !offsets.is_empty() {
+                take(&batch)?;
+                offsets.start = batch.last_offset().saturating_add(1);
+            }
+        }
+        if offsets.start <= before {
+            return Err(failed(format!("its leader sends nothing for offset {before}")));
+        }
+        buffer = fetched.into_frame();
+    }
+    Ok(())
 }
 
 /// Repeats an attempt while the cluster fails it, for at most `patience`.

@@ -42,6 +42,15 @@ pub(crate) const SENTENCES_MAX: usize = 20;
 
 /// Retention runs this often, or eight times in its own span.
 pub(crate) const SWEEP_INTERVAL_MS_MAX: i64 = 3_600_000;
+/// The retention and the interval of a location that was given none.
+pub(crate) const RETENTION_MS_DEFAULT: i64 = 7 * 86_400_000;
+pub(crate) const INTERVAL_MS_DEFAULT: i64 = 60_000;
+/// A longer time between two rounds counts as a jump of the clock, if it is also longer than the retention.
+pub(crate) const JUMP_MS_MIN: i64 = 86_400_000;
+/// A backup whose clock is further ahead of the brokers', or further behind its last point, makes no restore point.
+pub(crate) const CLOCK_LEAD_MS_MAX: i64 = 3_600_000;
+/// A continuous backup checks this often that its objects still exist.
+pub(crate) const OBJECT_CHECK_INTERVAL: Duration = Duration::from_secs(3600);
 /// A compacted partition is copied anew once its copy has doubled, and grown by this much.
 pub(crate) const REGROWTH_BYTES_MIN: u64 = 64 << 20;
 
@@ -56,8 +65,17 @@ pub(crate) const LEADER_PATIENCE: Duration = Duration::from_secs(15);
 pub(crate) const RECORDS_PATIENCE: Duration = Duration::from_secs(120);
 /// A restore gives up after so long without progress.
 pub(crate) const RESTORE_PATIENCE: Duration = Duration::from_secs(60);
-/// A round looks for a moment between commits of transactions for this long.
-pub(crate) const SETTLING_PATIENCE: Duration = Duration::from_secs(1);
+/// A round looks for a moment between commits of transactions for this long, which outlasts the brokers' rest after a
+/// hold. The second is for a backup that allows torn transactions.
+pub(crate) const SETTLING_PATIENCE: Duration = Duration::from_secs(6);
+pub(crate) const SETTLING_PATIENCE_IF_ALLOWED: Duration = Duration::from_secs(1);
+/// After this time it asks the brokers to hold their commits, for at most the second.
+pub(crate) const HOLD_AFTER: Duration = Duration::from_millis(100);
+pub(crate) const HOLD_MAX: Duration = Duration::from_millis(500);
+/// The time for a question whose answer a round can do without.
+pub(crate) const ANSWER_PATIENCE: Duration = Duration::from_secs(5);
+/// Timestamps may be this far outside the time in which their records were written before a plan warns of them.
+pub(crate) const TIMESTAMP_SLACK_MS: i64 = 5000;
 /// The longest pause of a continuous backup after a failed round.
 pub(crate) const FAILED_ROUND_PAUSE_MAX: Duration = Duration::from_secs(10);
 /// A report to the cluster may hold a backup up for this long.

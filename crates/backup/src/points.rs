@@ -3,7 +3,6 @@
 use std::fmt;
 use std::str::FromStr;
 
-use klamm_remote::Place;
 use serde::Serialize;
 
 use crate::cluster::abridged;
@@ -47,9 +46,8 @@ pub struct Point {
 }
 
 /// Returns the newest `count` restore points, the oldest first, and the newest manifest if it is none.
-pub fn points(place: Place, count: usize) -> Work<'static, Vec<Point>> {
+pub fn points(store: Store, count: usize) -> Work<'static, Vec<Point>> {
     Box::pin(async move {
-        let store = Store(place);
         required_cluster_id(&store).await?;
         let (numbers, mut points) = (store.checked_numbers().await?, Vec::new());
         let mut next = numbers.last().copied();
@@ -81,7 +79,8 @@ impl Point {
 }
 
 pub(crate) async fn required_cluster_id(store: &Store) -> Result<String, Error> {
-    let none = || Error::Refused(format!("{} holds no backup: it has no object {}", store.0, format::MARKER));
+    let none =
+        || Error::Refused(format!("{} holds no backup: it has no object {}", store.place, format::MARKER));
     store.cluster_id().await?.ok_or_else(none)
 }
 
@@ -123,11 +122,12 @@ pub(crate) async fn around(
 ) -> Result<(Option<Manifest>, Option<Manifest>), Error> {
     let numbers = store.checked_numbers().await?;
     let (Some(&first), Some(&last)) = (numbers.first(), numbers.last()) else { return Ok((None, None)) };
+    let newest = store.manifest(last).await?;
     // Searching by number, and not in the list, lets a lost manifest fail the search instead of changing it.
     let (mut low, mut high, mut point) = (first, last + 1, None);
     while low < high {
         let middle = store.manifest(low.midpoint(high)).await?;
-        match middle.taken_ms <= time_ms {
+        match newest.time_of(&middle) <= time_ms {
             true => (low, point) = (middle.number + 1, middle.newest_point()),
             false => high = middle.number,
         }

@@ -3,12 +3,15 @@
 use klamm_config::pattern::Pattern;
 
 use crate::Error;
+use crate::format::SCHEMAS_TOPIC;
 
 /// Topics by name, or by a regular expression that begins with `^`. The default is all topics.
 #[derive(Debug, Clone, Default)]
 pub struct Selection {
     included: Vec<Name>,
     excluded: Vec<Name>,
+    /// Whether the registry's topic is selected unless it is excluded.
+    has_schemas: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -24,7 +27,14 @@ impl Selection {
     /// A pattern is no regular expression.
     pub fn new(included: &[String], excluded: &[String]) -> Result<Self, Error> {
         let names = |names: &[String]| names.iter().map(|name| Name::new(name)).collect::<Result<_, _>>();
-        Ok(Self { included: names(included)?, excluded: names(excluded)? })
+        Ok(Self { included: names(included)?, excluded: names(excluded)?, has_schemas: false })
+    }
+
+    /// Returns the included and the excluded names and patterns.
+    pub(crate) fn names(&self) -> (Vec<String>, Vec<String>) {
+        let texts =
+            |names: &[Name]| -> Vec<String> { names.iter().map(|name| name.text().to_owned()).collect() };
+        (texts(&self.included), texts(&self.excluded))
     }
 
     /// Whether it names no topics to include.
@@ -32,10 +42,17 @@ impl Selection {
         self.included.is_empty()
     }
 
+    /// Returns the selection with the registry's topic, unless that is excluded.
+    pub(crate) fn with_schemas(self) -> Self {
+        Self { has_schemas: true, ..self }
+    }
+
     /// A pattern that takes too long on a name keeps the topic in.
     pub(crate) fn has(&self, topic: &str) -> bool {
-        (self.is_whole_cluster() || self.included.iter().any(|name| name.fits(topic).unwrap_or(true)))
-            && !self.excluded.iter().any(|name| name.fits(topic).unwrap_or(false))
+        let is_included = self.is_whole_cluster()
+            || self.has_schemas && topic == SCHEMAS_TOPIC
+            || self.included.iter().any(|name| name.fits(topic).unwrap_or(true));
+        is_included && !self.excluded.iter().any(|name| name.fits(topic).unwrap_or(false))
     }
 
     /// Returns the included names and patterns that fit none of these topics.

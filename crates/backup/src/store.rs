@@ -1,4 +1,6 @@
 //! Requests to a place. Each is idempotent, and repeated while a bucket fails.
+//!
+//! With a key, manifests, catalogs and batches are encrypted here. Callers see only their content and its size.
 
 use std::fs::File;
 use std::ops::Range;
@@ -12,24 +14,52 @@ use object_store::{GetResultPayload, ObjectMeta, ObjectStoreExt, PutMode, PutPay
 use tokio::time::{Instant, sleep};
 
 use crate::Error;
+use crate::encryption::{Key, OVERHEAD_BYTES};
 use crate::format::{self, Catalog, CatalogRef, Manifest};
 use crate::limits::{RETRY_PAUSE_MAX, RETRY_PAUSE_MIN, STORE_PATIENCE};
 
+/// The location of a backup: a folder or a bucket, and its key if it is encrypted.
 #[derive(Clone)]
-pub(crate) struct Store(pub(crate) Place);
+pub struct Store {
+    pub(crate) place: Place,
+    encryption: Option<Key>,
+}
 
 impl Store {
+    /// Returns a location. It is contacted when it is first used.
+    pub fn new(place: Place, encryption: Option<Key>) -> Self {
+        Self { place, encryption }
+    }
+
+    pub(crate) fn is_encrypted(&self) -> bool {
+        self.encryption.is_some()
+    }
+
+    /// Returns the key of an object that is encrypted.
+    fn encryption_of(&self, key: &str) -> Option<Key> {
+        let folder = key.split_once('/').map(|(folder, _)| folder);
+        self.encryption.clone().filter(|_| matches!(folder, Some(format::DATA | format::MANIFESTS)))
+    }
+
+    async fn sealed(&self, key: &str, content: PutPayload) -> Result<PutPayload, Error> {
+        let Some(encryption) = self.encryption_of(key) else { return Ok(content) };
+        let name = key.to_owned();
+        beside(move || encryption.seal(&name, content.as_ref().iter().map(|part| &part[..])))
+            .await
+            .map(PutPayload::from)
+    }
+
     pub(crate) async fn put(&self, key: &str, content: PutPayload) -> Result<(), Error> {
-        let path = path(key)?;
-        let put = self.request("write", key, || self.0.objects().put(&path, content.clone())).await?;
+        let (path, content) = (path(key)?, self.sealed(key, content).await?);
+        let put = self.request("write", key, || self.place.objects().put(&path, content.clone())).await?;
         put.map(drop).ok_or_else(|| self.no_bucket())
     }
 
     /// Writes an object unless it exists. `false` may also mean that an attempt's answer was lost.
     pub(crate) async fn create(&self, key: &str, content: Bytes) -> Result<bool, Error> {
-        let path = path(key)?;
+        let (path, content) = (path(key)?, self.sealed(key, content.into()).await?);
         let create = || async {
-            match self.0.objects().put_opts(&path, content.clone().into(), PutMode::Create.into()).await {
+            match self.place.objects().put_opts(&path, content.clone(), PutMode::Create.into()).await {
                 Err(object_store::Error::AlreadyExists { .. }) => Ok(false),
                 outcome => outcome.map(|_| true),
             }
@@ -40,13 +70,30 @@ impl Store {
     /// `None` if the object does not exist.
     pub(crate) async fn get(&self, key: &str) -> Result<Option<Bytes>, Error> {
         let path = path(key)?;
-        self.request("read", key, || async { self.0.objects().get(&path).await?.bytes().await }).await
+        let object = self
+            .request("read", key, || async { self.place.objects().get(&path).await?.bytes().await })
+            .await?;
+        match (object, self.encryption_of(key)) {
+            (Some(object), Some(encryption)) => {
+                let name = key.to_owned();
+                beside(move || encryption.open(&name, object.into())).await.map(Some)
+            }
+            (object, _) => Ok(object),
+        }
     }
 
     pub(crate) async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes, Error> {
         let path = path(key)?;
         let short = |size| Error::damaged(key, format!("has only {size} of at least {} bytes", range.end));
-        match self.request("read", key, || self.0.objects().get_range(&path, range.clone())).await {
+        if self.encryption_of(key).is_some() {
+            // Only the whole object can be checked against its tag.
+            let content = self.get(key).await?.ok_or_else(|| Error::missing(key))?;
+            return match range.end <= content.len() as u64 {
+                true => Ok(content.slice(range.start as usize..range.end as usize)),
+                false => Err(short(content.len() as u64)),
+            };
+        }
+        match self.request("read", key, || self.place.objects().get_range(&path, range.clone())).await {
             Ok(Some(bytes)) if bytes.len() as u64 == range.end - range.start => Ok(bytes),
             Ok(Some(bytes)) => Err(short(range.start + bytes.len() as u64)),
             Ok(None) => Err(Error::missing(key)),
@@ -54,13 +101,13 @@ impl Store {
         }
     }
 
-    /// Opens an object of a folder; `None` in a bucket.
+    /// Opens an object of a folder; `None` in a bucket, and if it is encrypted.
     pub(crate) async fn file(&self, key: &str) -> Result<Option<File>, Error> {
-        if self.0.folder().is_none() {
+        if self.place.folder().is_none() || self.encryption_of(key).is_some() {
             return Ok(None);
         }
         let path = path(key)?;
-        let object = self.request("read", key, || self.0.objects().get(&path)).await?;
+        let object = self.request("read", key, || self.place.objects().get(&path)).await?;
         match object.ok_or_else(|| Error::missing(key))?.payload {
             GetResultPayload::File(file, _) => Ok(Some(file)),
             GetResultPayload::Stream(_) => Ok(None),
@@ -69,7 +116,9 @@ impl Store {
 
     pub(crate) async fn size(&self, key: &str) -> Result<Option<u64>, Error> {
         let path = path(key)?;
-        Ok(self.request("read", key, || self.0.objects().head(&path)).await?.map(|meta| meta.size))
+        let overhead = self.encryption_of(key).map_or(0, |_| OVERHEAD_BYTES);
+        let found = self.request("read", key, || self.place.objects().head(&path)).await?;
+        Ok(found.map(|meta| meta.size.saturating_sub(overhead)))
     }
 
     pub(crate) async fn check_size(&self, key: &str, bytes: u64) -> Result<(), Error> {
@@ -84,7 +133,7 @@ impl Store {
     pub(crate) async fn list(&self, folder: &str) -> Result<Vec<ObjectMeta>, Error> {
         let path = path(folder)?;
         let listed =
-            self.request("list", folder, || self.0.objects().list(Some(&path)).try_collect()).await?;
+            self.request("list", folder, || self.place.objects().list(Some(&path)).try_collect()).await?;
         listed.ok_or_else(|| self.no_bucket())
     }
 
@@ -92,15 +141,15 @@ impl Store {
     pub(crate) async fn folders(&self, folder: &str) -> Result<Vec<String>, Error> {
         let path = path(folder)?;
         let listed =
-            self.request("list", folder, || self.0.objects().list_with_delimiter(Some(&path))).await?;
+            self.request("list", folder, || self.place.objects().list_with_delimiter(Some(&path))).await?;
         let folders = listed.ok_or_else(|| self.no_bucket())?.common_prefixes;
         Ok(folders.iter().filter_map(|folder| Some(folder.filename()?.to_owned())).collect())
     }
 
     pub(crate) async fn delete(&self, key: &str) -> Result<(), Error> {
         let path = path(key)?;
-        self.request("delete", key, || self.0.objects().delete(&path)).await?;
-        if let Some(root) = self.0.folder().filter(|_| key.starts_with(format::DATA)) {
+        self.request("delete", key, || self.place.objects().delete(&path)).await?;
+        if let Some(root) = self.place.folder().filter(|_| key.starts_with(format::DATA)) {
             // These fail unless the folders are empty.
             root.join(key).ancestors().skip(1).take(2).for_each(|folder| drop(std::fs::remove_dir(folder)));
         }
@@ -109,7 +158,7 @@ impl Store {
 
     /// Also removes the half-written files of a killed writer, which a folder's listing hides.
     pub(crate) async fn delete_folder(&self, folder: &str) -> Result<(), Error> {
-        let Some(root) = self.0.folder() else {
+        let Some(root) = self.place.folder() else {
             for object in self.list(folder).await? {
                 self.delete(object.location.as_ref()).await?;
             }
@@ -127,15 +176,33 @@ impl Store {
         }
     }
 
-    /// Returns the id of the cluster whose backup is here; `None` if there is none.
+    /// Returns the content of the marker for a cluster's backup.
+    pub(crate) fn marker(&self, cluster_id: &str) -> Bytes {
+        match &self.encryption {
+            Some(key) => format!("{}\n{cluster_id}\n{}\n", format::ENCRYPTED_FORMAT, key.id()).into(),
+            None => format!("{}\n{cluster_id}\n", format::FORMAT).into(),
+        }
+    }
+
+    /// Returns the id of the cluster whose backup is here; `None` if there is none. It fails unless the key fits.
     pub(crate) async fn cluster_id(&self) -> Result<Option<String>, Error> {
         let Some(marker) = self.get(format::MARKER).await? else { return Ok(None) };
         let text = String::from_utf8_lossy(&marker);
+        let refused = |reason: &str| Err(Error::Refused(format!("the backup in {} {reason}", self.place)));
+        let is_known = |first: &str| [format::FORMAT, format::ENCRYPTED_FORMAT].contains(&first);
         match text.lines().collect::<Vec<_>>()[..] {
-            [format::FORMAT, cluster_id] => Ok(Some(cluster_id.to_owned())),
-            [first, ..] if first != format::FORMAT && first.starts_with("klamm-backup ") => Err(
-                Error::Refused(format!("{} has the format `{first:.30}`, which needs a newer Klamm", self.0)),
+            [format::FORMAT, _] if self.is_encrypted() => refused(
+                "is not encrypted; leave out --key-file, or begin an encrypted backup in another location",
             ),
+            [format::FORMAT, cluster_id] => Ok(Some(cluster_id.to_owned())),
+            [format::ENCRYPTED_FORMAT, cluster_id, key_id] => match &self.encryption {
+                Some(key) if key.id() == key_id => Ok(Some(cluster_id.to_owned())),
+                Some(_) => refused("is encrypted with another key"),
+                None => refused("is encrypted; add --key-file"),
+            },
+            [first, ..] if !is_known(first) && first.starts_with("klamm-backup ") => Err(Error::Refused(
+                format!("{} has the format `{first:.30}`, which needs a newer Klamm", self.place),
+            )),
             _ => Err(Error::damaged(format::MARKER, "is not the marker of a backup")),
         }
     }
@@ -156,7 +223,10 @@ impl Store {
         let hint = hint.and_then(|bytes| str::from_utf8(&bytes).ok()?.trim().parse::<u64>().ok());
         let numbers = self.numbers().await?;
         match hint.filter(|hint| Some(hint) > numbers.last()) {
-            Some(lost) => Err(Error::missing(&format::manifest_key(lost))),
+            Some(lost) => Err(Error::damaged(
+                &format::manifest_key(lost),
+                "is missing; --point restores an earlier point, and `klamm backup --anew` goes on without it",
+            )),
             None => Ok(numbers),
         }
     }
@@ -193,12 +263,12 @@ impl Store {
                 Err(object_store::Error::NotFound { .. }) => return Ok(None),
                 Err(error) => error,
             };
-            let text = format!("cannot {verb} {}/{key}: {}", self.0, klamm_remote::describe(&error));
+            let text = format!("cannot {verb} {}/{key}: {}", self.place, klamm_remote::describe(&error));
             // The client gives refusals of credentials for a listing no kind of their own.
             let is_refusal =
                 ["400 Bad Request", "401 Unauthorized", "403 Forbidden", "404 Not Found", "416 Range"];
             let may_pass = matches!(error, object_store::Error::Generic { .. })
-                && self.0.folder().is_none()
+                && self.place.folder().is_none()
                 && !is_refusal.iter().any(|status| text.contains(status));
             if !may_pass || first_failure.get_or_insert_with(Instant::now).elapsed() > STORE_PATIENCE {
                 return Err(Error::Store(text));
@@ -212,7 +282,7 @@ impl Store {
     }
 
     fn no_bucket(&self) -> Error {
-        Error::Store(format!("the store does not find {}; create its bucket first", self.0))
+        Error::Store(format!("the store does not find {}; create its bucket first", self.place))
     }
 }
 

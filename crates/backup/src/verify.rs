@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
 
 use futures_util::{StreamExt, stream};
-use klamm_remote::Place;
 use serde::Serialize;
 
 use crate::format::{self, CatalogRef, Manifest, Pack};
@@ -12,7 +11,7 @@ use crate::limits::{CONCURRENCY_MAX, READS_AHEAD_MAX};
 use crate::points::{self, Point};
 use crate::restore::check_coverage;
 use crate::store::{Store, beside};
-use crate::{Error, Work};
+use crate::{Error, Work, gaps};
 
 /// The result of a check.
 #[derive(Debug, Clone, Default, Serialize)]
@@ -28,17 +27,17 @@ pub struct Verdict {
     pub newest: Option<Point>,
     /// The fault of each damaged or missing object, by its name.
     pub damaged: BTreeMap<String, String>,
-    /// Reasons why the newest restore point is not whole, or why there is none.
+    /// Reasons why the newest restore point is not whole, or why there is none, and the gaps that are open.
     pub lacks: Vec<String>,
 }
 
 /// Checks all manifests, or only `point`. Without `reads_batches` only the sizes of their objects are compared.
-pub fn verify(place: Place, point: Option<u64>, reads_batches: bool) -> Work<'static, Verdict> {
+pub fn verify(store: Store, point: Option<u64>, reads_batches: bool) -> Work<'static, Verdict> {
     Box::pin(async move {
-        let store = Store(place);
         points::required_cluster_id(&store).await?;
         let (seen, hasher, verdict) = (HashSet::new(), RandomState::new(), Verdict::default());
         let mut check = Check { store: &store, reads_batches, seen, hasher, verdict };
+        let is_whole_backup = point.is_none();
         let newest = match point {
             Some(number) => points::numbered(&store, number).await,
             None => points::newest(&store).await,
@@ -47,6 +46,12 @@ pub fn verify(place: Place, point: Option<u64>, reads_batches: bool) -> Work<'st
             Ok(manifest) => {
                 let point = Point::of(&manifest);
                 (check.verdict.lacks, check.verdict.newest) = (point.lacks.clone(), Some(point));
+                if is_whole_backup {
+                    let open = gaps::open(&store, &manifest).await?;
+                    // An accepted gap is no fault, and an open one is named with its time.
+                    check.verdict.lacks.retain(|lack| manifest.gaps.iter().all(|gap| gap.text != *lack));
+                    check.verdict.lacks.extend(gaps::sentences(&store, &open));
+                }
                 check.note(check_coverage(&store, &manifest).await)?;
             }
             Err(Error::Refused(reason)) if point.is_none() => check.verdict.lacks.push(reason),

@@ -21,6 +21,7 @@ pub(crate) enum EventKind {
     Rebalance,
     Reload,
     Condition,
+    Balancer,
 }
 
 impl EventKind {
@@ -33,6 +34,7 @@ impl EventKind {
             Self::Rebalance => "rebalance",
             Self::Reload => "reload",
             Self::Condition => "condition",
+            Self::Balancer => "balancer",
         }
     }
 }

@@ -1,5 +1,6 @@
 //! The broker: accepts connections, handles requests, and drives the machines that decide.
 
+mod balancer_status;
 mod broker;
 mod condition;
 mod connection_count;
@@ -30,6 +31,7 @@ mod validation;
 mod version;
 mod worker_threads;
 
+pub use balancer_status::BalancerStatus;
 pub use connections::listener::ListenError;
 pub use controller::{DriverError, MetadataLogError};
 pub use log_level::LogLevel;

@@ -359,3 +359,10 @@ pub(crate) const HAND_OVER_SPREAD_MS: u64 = 100;
 pub(crate) const GIVING_WAY_MS: u64 = 250;
 pub(crate) const GIVING_WAY_CALL_MS_MAX: u64 = 2000;
 pub(crate) const GIVING_WAY_REFUSED_MS: u64 = 60_000;
+
+/// A backup can delay the commits of transactions for this long, and then not for so many times the delay.
+pub(crate) const COMMIT_HOLD_MS_MAX: u64 = 500;
+pub(crate) const COMMIT_HOLD_REST_FACTOR: u32 = 9;
+/// The backups that have metrics, and the bytes of their reports that one read takes.
+pub(crate) const METRICS_BACKUPS_MAX: usize = 1000;
+pub(crate) const METRICS_BACKUP_READ_BYTES: usize = 1 << 20;

@@ -9,8 +9,10 @@ use klamm_config::{BrokerConfig, Layers, NodeConfig, Roles};
 use klamm_metadata::MetadataImage;
 use klamm_net::SocketBuffers;
 use klamm_protocol::Uuid;
+use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
+use crate::balancer_status::BalancerStatus;
 use crate::condition::Condition;
 use crate::environment::{Environment, random_uuid};
 use crate::events::{Event, Events};
@@ -39,6 +41,8 @@ pub(crate) struct Node {
     condition: Condition,
     events: Arc<Events>,
     open_connections: OpenConnections,
+    /// `None` unless a balancer runs beside this broker.
+    balancer: Mutex<Option<BalancerStatus>>,
 }
 
 impl Node {
@@ -71,6 +75,7 @@ impl Node {
             condition: Condition::default(),
             events: Arc::default(),
             open_connections: OpenConnections::default(),
+            balancer: Mutex::default(),
         }
     }
 
@@ -80,6 +85,20 @@ impl Node {
 
     pub(crate) fn node_id(&self) -> i32 {
         self.node_id
+    }
+
+    pub(crate) fn balancer(&self) -> &Mutex<Option<BalancerStatus>> {
+        &self.balancer
+    }
+
+    /// Whether this is the one broker that balances: the active controller, or the serving broker with the lowest id
+    /// if the controller is no serving broker.
+    pub(crate) fn is_in_charge_of_balance(&self, controller_id: i32) -> bool {
+        let image = self.image();
+        let serving = image.cluster.brokers().filter(|broker| broker.is_active()).map(|broker| broker.id);
+        !self.is_cut_off()
+            && controller_id >= 0
+            && serving.min_by_key(|&id| (id != controller_id, id)) == Some(self.node_id)
     }
 
     /// Drawn at each start.

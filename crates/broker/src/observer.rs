@@ -1,6 +1,6 @@
 //! A read-only view of a running node's metadata and replicas, for checks of a whole cluster.
 //!
-//! Nothing can be changed through it, and it does not keep a broker alive that is gone.
+//! Only the balancer's report of itself can be changed through it, and it does not keep a broker alive that is gone.
 
 use std::sync::{Arc, Weak};
 
@@ -9,7 +9,9 @@ use klamm_metadata::MetadataImage;
 use klamm_metadata::topics::TopicIdPartition;
 use klamm_net::SecuritySettings;
 
+use crate::balancer_status::BalancerStatus;
 use crate::broker::Broker;
+use crate::events::{Event, EventKind};
 use crate::replicas::partition::Partition;
 
 /// A look into a running node. Clones look into the same one.
@@ -51,10 +53,20 @@ impl Observer {
     /// Whether the balancer runs here: beside the active controller, or on the serving broker with the lowest
     /// id if the controller is no serving broker.
     pub fn is_in_charge_of_balance(&self) -> bool {
-        let Some(broker) = self.0.upgrade().filter(|broker| !broker.is_cut_off()) else { return false };
-        let (image, controller) = (broker.image(), broker.controller().leader_id());
-        let serving = image.cluster.brokers().filter(|it| it.is_active()).map(|it| it.id);
-        controller >= 0 && serving.min_by_key(|&id| (id != controller, id)) == Some(broker.node_id())
+        self.0.upgrade().is_some_and(|broker| broker.is_in_charge_of_balance(broker.controller().leader_id()))
+    }
+
+    /// Changes the status that the node shows for its balancer. `change` also gets the node's time.
+    pub fn update_balancer(&self, change: impl FnOnce(&mut BalancerStatus, i64)) {
+        let Some(broker) = self.0.upgrade() else { return };
+        change(broker.balancer().lock().get_or_insert_default(), broker.environment().clock.now_ms());
+    }
+
+    /// Keeps a sentence of the balancer among the node's events. It does not log it.
+    pub fn keep_balancer_event(&self, is_warning: bool, text: &str) {
+        let Some(broker) = self.0.upgrade() else { return };
+        let event = Event::new(EventKind::Balancer, "", text).warning_if(is_warning);
+        broker.events().keep(broker.environment().clock.now_ms(), event);
     }
 
     /// Returns host, port and security settings with which a client reaches this broker as another broker

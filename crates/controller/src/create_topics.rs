@@ -18,6 +18,7 @@ use crate::placement::{PlacementError, UsableBroker, place};
 use crate::refusal::{Refusal, error_fields};
 use crate::repeated::first_of_each;
 use crate::state::{Controller, Decision, Step};
+use klamm_metadata::broker_modes::{DRAINING, MAINTENANCE, brokers_in};
 use klamm_metadata::topic_name::{collision_key, reason_invalid};
 
 type Records = Vec<MetadataRecord<'static>>;
@@ -150,21 +151,22 @@ impl Controller {
         count: usize,
         replicas: usize,
     ) -> Result<Vec<Partition>, Refusal> {
-        let placed = place(&self.usable_brokers(), count, replicas, step.random).map_err(|error| {
-            let reason = match error {
-                PlacementError::NoLiveBroker => {
-                    "all brokers are fenced, or have all their log directories cordoned".to_owned()
-                }
-                PlacementError::TooFewBrokers { brokers: 1 } => {
-                    "there is only one broker for new replicas".to_owned()
-                }
-                PlacementError::TooFewBrokers { brokers } => {
-                    format!("there are only {brokers} brokers for new replicas")
-                }
-            };
-            let message = format!("cannot place {replicas} replicas: {reason}");
-            Refusal::new(ErrorCode::INVALID_REPLICATION_FACTOR, message)
-        })?;
+        let placed =
+            place(&self.usable_brokers(replicas), count, replicas, step.random).map_err(|error| {
+                let reason = match error {
+                    PlacementError::NoLiveBroker => {
+                        "all brokers are fenced, or have all their log directories cordoned".to_owned()
+                    }
+                    PlacementError::TooFewBrokers { brokers: 1 } => {
+                        "there is only one broker for new replicas".to_owned()
+                    }
+                    PlacementError::TooFewBrokers { brokers } => {
+                        format!("there are only {brokers} brokers for new replicas")
+                    }
+                };
+                let message = format!("cannot place {replicas} replicas: {reason}");
+                Refusal::new(ErrorCode::INVALID_REPLICATION_FACTOR, message)
+            })?;
         placed.into_iter().map(|replicas| self.new_partition(replicas)).collect::<Option<_>>().ok_or_else(
             || {
                 let message = "all brokers are fenced or shutting down";
@@ -173,13 +175,25 @@ impl Controller {
         )
     }
 
-    fn usable_brokers(&self) -> Vec<UsableBroker> {
+    /// A broker that is being drained gets new replicas only if the others are too few. Refusing the topic would
+    /// stop its clients, and the drain names the partitions that it cannot move.
+    fn usable_brokers(&self, replicas: usize) -> Vec<UsableBroker> {
         let brokers = self.image.cluster.brokers();
         let usable = brokers
             .filter(|broker| broker.has_uncordoned_directory() && (broker.fenced || broker.is_active()));
-        usable
+        let mut usable: Vec<_> = usable
             .map(|broker| UsableBroker { id: broker.id, rack: broker.rack.clone(), fenced: broker.fenced })
-            .collect()
+            .collect();
+        let mut avoided = brokers_in(&self.image, DRAINING);
+        if replicas == 1 {
+            // It would have to lead the partition.
+            avoided.append(&mut brokers_in(&self.image, MAINTENANCE));
+        }
+        let staying = || usable.iter().filter(|broker| !avoided.contains(&broker.id));
+        if staying().count() >= replicas && staying().any(|broker| !broker.fenced) {
+            usable.retain(|broker| !avoided.contains(&broker.id));
+        }
+        usable
     }
 
     fn assigned_partitions(&self, wanted: &CreatableTopic<'_>) -> Result<Vec<Partition>, Refusal> {

@@ -1,6 +1,7 @@
 //! Leader elections: asked for, and made by the controller itself to balance leaders or to bring partitions
 //! back.
 
+use klamm_metadata::broker_modes::{MAINTENANCE, brokers_in};
 use klamm_metadata::partition::{LeaderRecoveryState, Partition};
 use klamm_metadata::{MetadataRecord, Topic, TopicIdPartition};
 use klamm_protocol::ErrorCode;
@@ -92,7 +93,7 @@ impl Controller {
                 Refusal::new(ErrorCode::ELIGIBLE_LEADERS_NOT_AVAILABLE, "no replica is alive")
             }
             _ => {
-                let message = "the first replica is not alive, or not in sync";
+                let message = "the first replica is not alive, not in sync, or in maintenance";
                 Refusal::new(ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE, message)
             }
         })
@@ -105,12 +106,19 @@ impl Controller {
         partition: &Partition,
         election: Election,
     ) -> Option<PartitionChangeRecord> {
+        if election == Election::Preferred && self.prefers_broker_in_maintenance(partition) {
+            return None;
+        }
         let is_acceptable = |broker| self.may_lead(partition, broker, self.is_active(broker));
         self.with_rules(topic, &is_acceptable, |rules| {
             let mut change = PartitionChange::of(partition, rules);
             change.election = election;
             change.record(id)
         })
+    }
+
+    fn prefers_broker_in_maintenance(&self, partition: &Partition) -> bool {
+        partition.replicas.first().is_some_and(|first| brokers_in(&self.image, MAINTENANCE).contains(first))
     }
 
     /// Whether some partition is not led by its first replica.
@@ -142,7 +150,10 @@ impl Controller {
         self.at_most_one_step(elections)
     }
 
-    fn at_most_one_step(&self, elections: impl Iterator<Item = PartitionChangeRecord>) -> Decision<bool> {
+    pub(crate) fn at_most_one_step(
+        &self,
+        elections: impl Iterator<Item = PartitionChangeRecord>,
+    ) -> Decision<bool> {
         let limit = self.config.elections_per_step_max;
         let records: Vec<_> = elections.take(limit).map(MetadataRecord::PartitionChange).collect();
         let may_be_more = records.len() >= limit;

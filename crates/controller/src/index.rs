@@ -69,6 +69,11 @@ impl PartitionIndex {
         self.in_directory.get(&directory).into_iter().flat_map(PartitionSet::iter)
     }
 
+    /// Partitions that the broker leads.
+    pub(crate) fn led(&self, broker_id: i32) -> impl Iterator<Item = TopicIdPartition> + '_ {
+        self.led.get(&broker_id).into_iter().flat_map(PartitionSet::iter)
+    }
+
     /// Whether the broker leads any partition.
     pub(crate) fn has_leaderships(&self, broker_id: i32) -> bool {
         self.led.contains_key(&broker_id)

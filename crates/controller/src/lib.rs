@@ -34,6 +34,7 @@ mod features;
 mod giving_way;
 mod heartbeats;
 mod index;
+mod maintenance;
 mod mirror_states;
 mod mutation_quota;
 mod partition_change;

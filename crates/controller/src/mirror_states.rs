@@ -37,9 +37,14 @@ impl Controller {
     fn check_mirror_state(&self, topic: &str, text: Option<&str>) -> Result<(), String> {
         let present = MirrorState::of(&self.image, topic);
         let Some(text) = text else {
-            return match present.is_some_and(|state| state.role.is_mirrored()) {
-                true => Err(format!("topic {topic} is a copy: make it writable with `klamm mirror promote`")),
-                false => Ok(()),
+            return match present.filter(|state| state.role.is_mirrored()) {
+                Some(state) if state.is_being_restored() => {
+                    Err(format!("topic {topic} is being restored: repeat its `klamm restore`, or delete it"))
+                }
+                Some(_) => {
+                    Err(format!("topic {topic} is a copy: make it writable with `klamm mirror promote`"))
+                }
+                None => Ok(()),
             };
         };
         let state = text.parse::<MirrorState>().map_err(|error| error.to_string())?;

@@ -46,6 +46,10 @@ impl Mirror {
                 "its source is gone and the copy is kept; promote or delete it, or set {FOLLOW_DELETION}=true"
             )));
         }
+        self.remove_copy(copy).await
+    }
+
+    pub(super) async fn remove_copy(&self, copy: &TopicView) -> Result<(), Error> {
         // The leaders confirm that it is still a copy, and the id spares a successor of the same name.
         let places: Vec<_> = copy.places().collect();
         self.target.probe_all(&places).await?;

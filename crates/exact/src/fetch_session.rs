@@ -77,6 +77,7 @@ impl<'r> FetchSession<'r> {
             route.source.fetch_from(cursor.fetch_offset)
         });
         Fetch {
+            is_committed_only: false,
             partitions: partitions.collect(),
             max_wait_ms: FETCH_WAIT_MS,
             max_bytes: self.fetch_bytes,

@@ -35,3 +35,8 @@ pub(super) const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) const PROBLEM_CHARS_MAX: usize = 600;
 /// Unchanged offsets are checked again after this time, because the target may have expired them.
 pub(super) const OFFSETS_RECHECK: Duration = Duration::from_secs(60);
+
+/// The keys of one partition that a comparison follows, at about 30 bytes each, to find those that were deleted.
+pub(super) const LEFTOVER_KEYS_MAX: usize = 4_000_000;
+/// A comparison waits for a copy that is behind while it advances within this time.
+pub(super) const CATCH_UP_LOOK: Duration = Duration::from_millis(300);

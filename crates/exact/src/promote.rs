@@ -79,7 +79,7 @@ impl Mirror {
                 }
             }
             retry(timeout, async || self.freeze(drained.as_ref(), force).await).await?;
-            let ends = retry(timeout, async || self.promoting_ends().await).await?;
+            let ends = retry(timeout, async || self.ends_in_role(MirrorRole::Promoting).await).await?;
             problems.extend(self.settle_offsets(surveys.is_ok(), &ends, timeout).await);
             let mut report = retry(timeout, async || self.assess(surveys.as_ref().err()).await).await?;
             let role = if reverse { MirrorRole::Reversed } else { MirrorRole::Promoted };
@@ -172,10 +172,9 @@ impl Mirror {
         survey.topics.values().filter(move |copy| self.owns(copy) && copy.role() == Some(role))
     }
 
-    async fn promoting_ends(&self) -> Result<Ends, Error> {
+    pub(super) async fn ends_in_role(&self, role: MirrorRole) -> Result<Ends, Error> {
         let survey = self.target.survey(&self.flow, None).await?;
-        let places: Vec<_> =
-            self.in_role(&survey, MirrorRole::Promoting).flat_map(TopicView::places).collect();
+        let places: Vec<_> = self.in_role(&survey, role).flat_map(TopicView::places).collect();
         let offsets = self.target.probe_all(&places).await?;
         Ok(places
             .into_iter()

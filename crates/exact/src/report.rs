@@ -19,8 +19,8 @@ use super::site::{Answers, Place, TopicView, set};
 use super::tail::has_records;
 use crate::{FlowStatus, GroupStatus, Skipped, TopicStatus};
 
-/// The state of a group that was reset in the source while no mirror ran, or has moved to the target.
-pub(super) const AHEAD: &str = "ahead on the target";
+/// The state of a group whose offsets are higher on the target than on the source.
+pub const AHEAD: &str = "ahead on the target";
 
 /// The state of a flow's copies.
 #[derive(Debug, Default)]

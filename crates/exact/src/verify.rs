@@ -1,7 +1,8 @@
 //! Compares both sides of a flow: every batch, the topics' settings, and the groups' offsets.
 //!
 //! Each batch of the source must be in the copy, byte for byte. There are three exceptions, and each is counted:
-//! - Each side compacts on its own, so a compacted topic may have records on one side only.
+//! - Each side compacts on its own, so a compacted topic may have records on one side only. A key must not be
+//!   alive in the copy alone, though.
 //! - The copy's retention may have deleted a batch first.
 //! - A marker that ends no transaction is skipped: a fenced topic gets some, and a promotion writes its own.
 
@@ -12,14 +13,16 @@ use futures_util::{StreamExt, stream};
 use klamm_client::TopicPartition;
 use klamm_records::AnyBatch;
 
-use super::Mirror;
 use super::compare::{Reader, RemoteLog, are_same};
 use super::error::{Context, Error};
+use super::leftovers::{Leftovers, Shared};
+use super::limits::CATCH_UP_LOOK;
 use super::plan::Surveys;
 use super::requests::Bound;
 use super::site::describe;
 use super::site::{Place, all_of};
 use super::topic_configs::Configs;
+use super::{Mirror, MirrorRole};
 
 /// Each holds up to two fetches in memory.
 const PARTITIONS_AT_ONCE: usize = 8;
@@ -44,14 +47,21 @@ pub struct Comparison {
     pub groups: u64,
     /// The groups that are further in the target, because they read there.
     pub advanced_groups: Vec<String>,
+    /// The groups that have offsets of these topics only in the target: they began there, or the source has deleted
+    /// them.
+    pub own_groups: Vec<String>,
     /// A sentence for each thing that the target lacks or has otherwise; none if it has all.
     pub differences: Vec<String>,
+    /// The topics among them whose copy has missed a tombstone or an abort marker.
+    pub stale_topics: BTreeSet<String>,
 }
 
 /// The settings by which a copy may lack records of its source.
 #[derive(Clone, Copy)]
 struct Cleaning {
     is_compacted: bool,
+    /// Whether only the mirror writes to the copy.
+    is_mirrored: bool,
     /// Retention may have deleted the batches up to this time.
     expired_until_ms: i64,
 }
@@ -80,6 +90,7 @@ impl Mirror {
                 comparison.bytes += part.bytes;
                 comparison.cleaned_batches += part.cleaned_batches;
                 comparison.differences.extend(part.differences.iter().map(|it| format!("{name}: {it}")));
+                comparison.stale_topics.extend(part.stale_topics);
                 ends.insert(name.clone(), copy_end);
                 progress(comparison.partitions, total);
             }
@@ -87,6 +98,25 @@ impl Mirror {
             self.compare_groups(&surveys, &sources, &ends, &mut comparison).await?;
             comparison.differences.sort();
             Ok(comparison)
+        })
+    }
+
+    /// Reads the compacted topics of both sides, and returns those whose copy has a key that the source has deleted.
+    /// A copy that is behind may be named without need.
+    #[inline(never)]
+    pub fn stale_topics(&self) -> LocalBoxFuture<'_, Result<BTreeSet<String>, Error>> {
+        Box::pin(async move {
+            let pairs = self.compare_topics(&self.surveys().await?, &mut Comparison::default()).await?;
+            let compacted = stream::iter(pairs.iter().filter(|(.., cleaning)| cleaning.is_compacted));
+            let compared = compacted.map(|(source, copy, cleaning)| async move {
+                let compared = self.compare_partition(source, copy, *cleaning, None).await;
+                compared.context(format!("{} cannot be compared", source.name))
+            });
+            let (mut compared, mut stale) = (compared.buffer_unordered(PARTITIONS_AT_ONCE), BTreeSet::new());
+            while let Some(outcome) = compared.next().await {
+                stale.extend(outcome?.0.stale_topics);
+            }
+            Ok(stale)
         })
     }
 
@@ -103,6 +133,9 @@ impl Mirror {
         let (sources, copies) = (
             describe(&self.source, None, &names, None).await?,
             describe(&self.target, None, &names, None).await?,
+        );
+        differences.extend(
+            self.outdated(surveys).map(|name| format!("the copy of {name} is that of a deleted topic")),
         );
         let mut pairs = Vec::new();
         for name in names {
@@ -127,6 +160,7 @@ impl Mirror {
             }
             let cleaning = Cleaning {
                 is_compacted: pair.source.is_compacted(),
+                is_mirrored: pair.copy.role().is_some_and(MirrorRole::is_mirrored),
                 expired_until_ms: expired_until_ms(copy, self.now_ms()),
             };
             pairs.extend(
@@ -147,7 +181,30 @@ impl Mirror {
         let (leader, copy_leader) =
             (self.source.leader_of(source).await?, self.target.leader_of(copy).await?);
         let offsets = self.source.ranges(&leader, std::slice::from_ref(source)).await?.remove(0)?;
-        let copied = self.target.ranges(&copy_leader, std::slice::from_ref(copy)).await?.remove(0)?;
+        let copy_range =
+            async || self.target.ranges(&copy_leader, std::slice::from_ref(copy)).await?.remove(0);
+        let mut copied = copy_range().await?;
+        // Under load a running mirror is always a moment behind.
+        while cleaning.is_mirrored && (copied.end < offsets.end || copied.start < offsets.start) {
+            tokio::time::sleep(CATCH_UP_LOOK).await;
+            let before = std::mem::replace(&mut copied, copy_range().await?);
+            if copied.end <= before.end && copied.start <= before.start {
+                break;
+            }
+        }
+        let erased = copied.start..offsets.start.min(copied.end);
+        let mut walk = Walk::new(cleaning, copied.start);
+        if cleaning.is_mirrored && !erased.is_empty() {
+            let newest = erased.end - 1..erased.end;
+            let log =
+                RemoteLog { site: &self.target, leader: &copy_leader, place: copy, offsets: newest.clone() };
+            // The source's retention may have come first.
+            let is_young = |batch: AnyBatch<'_>| batch.max_timestamp() > cleaning.expired_until_ms;
+            if Reader::new(&log, newest).peek().await?.is_some_and(is_young) {
+                let (first, last) = (erased.start, erased.end - 1);
+                walk.result.differences.push(format!("the copy keeps the deleted offsets {first} to {last}"));
+            }
+        }
         let start = last.map_or(offsets.start, |count| offsets.start.max(offsets.end.saturating_sub(count)));
         let source =
             RemoteLog { site: &self.source, leader: &leader, place: source, offsets: start..offsets.end };
@@ -159,14 +216,23 @@ impl Mirror {
         };
         let (mut theirs, mut ours) =
             (Reader::new(&source, source.offsets.clone()), Reader::new(&copy, copy.offsets.clone()));
-        let mut walk =
-            Walk { cleaning, copy_start: copied.start, open: BTreeSet::new(), result: Comparison::default() };
         while let Some(their) = theirs.peek().await?.filter(|_| walk.result.differences.is_empty()) {
             match walk.step(&their, ours.peek().await?.as_ref()).context("a compared batch is damaged")? {
                 Next::Source => theirs.advance(),
                 Next::Copy => ours.advance(),
                 Next::Both => [&mut theirs, &mut ours].into_iter().for_each(Reader::advance),
             }
+        }
+        if walk.result.differences.is_empty() && cleaning.is_compacted {
+            // After a promotion the copy has records of its own where the source has only markers.
+            let is_copied = |our: &AnyBatch<'_>| cleaning.is_mirrored && our.last_offset() < offsets.end;
+            while let Some(our) = ours.peek().await?.filter(is_copied) {
+                walk.leftovers.take(&our, Shared::Nothing).context("a compared batch is damaged")?;
+                ours.advance();
+            }
+            walk.result.differences.extend(walk.leftovers.verdict());
+            let is_stale = !walk.result.differences.is_empty();
+            walk.result.stale_topics.extend(is_stale.then(|| source.place.name.topic.to_string()));
         }
         Ok((walk.result, copied.end))
     }
@@ -181,7 +247,13 @@ impl Mirror {
         let source_ends = all_of(self.source.bounds(sources, Bound::HighWatermark).await)?;
         let copies = self.target.groups(&surveys.target.brokers, false).await?;
         let copies: BTreeMap<_, _> = copies.into_iter().map(|group| (group.name, group.offsets)).collect();
-        for mut group in self.source.groups(&surveys.source.brokers, false).await? {
+        let groups = self.source.groups(&surveys.source.brokers, false).await?;
+        let known: BTreeSet<_> = groups.iter().map(|group| &group.name).collect();
+        let own = copies.iter().filter(|(name, offsets)| {
+            !known.contains(name) && offsets.keys().any(|partition| ends.contains_key(partition))
+        });
+        comparison.own_groups = own.map(|(name, _)| name.clone()).collect();
+        for mut group in groups {
             group.offsets.retain(|name, _| ends.contains_key(name));
             if group.offsets.is_empty() || !self.flow.groups.allows(&group.name) {
                 continue;
@@ -223,6 +295,7 @@ struct Walk {
     copy_start: i64,
     /// The producers whose transactions have records and no marker so far.
     open: BTreeSet<i64>,
+    leftovers: Leftovers,
     result: Comparison,
 }
 
@@ -235,6 +308,11 @@ enum Next {
 }
 
 impl Walk {
+    fn new(cleaning: Cleaning, copy_start: i64) -> Self {
+        let (open, leftovers, result) = Default::default();
+        Self { cleaning, copy_start, open, leftovers, result }
+    }
+
     fn step(
         &mut self,
         their: &AnyBatch<'_>,
@@ -247,7 +325,9 @@ impl Walk {
         }
         let offset = their.last_offset();
         if let Some(our) = our.filter(|our| our.last_offset() < offset) {
-            if records(our) > 0 && !self.cleaning.is_compacted {
+            if self.cleaning.is_compacted {
+                self.leftovers.take(our, Shared::Nothing)?;
+            } else if records(our) > 0 {
                 self.result
                     .differences
                     .push(format!("only the copy has a batch that ends at offset {}", our.last_offset()));
@@ -263,11 +343,16 @@ impl Walk {
         }
         let difference = match our.filter(|our| our.last_offset() == offset) {
             Some(our) if our.bytes().get(STAMP_BYTES..) == their.bytes().get(STAMP_BYTES..) => {
+                self.leftovers.take(our, Shared::All)?;
                 self.result.records += records(their);
                 self.result.bytes += their.bytes().len() as u64;
                 return Ok(Next::Both);
             }
-            Some(our) if self.cleaning.is_compacted && are_same(our, their)? != Some(false) => None,
+            Some(our) if self.cleaning.is_compacted && are_same(our, their)? != Some(false) => {
+                self.leftovers.take(our, Shared::Those(their))?;
+                self.result.cleaned_batches += 1;
+                return Ok(Next::Both);
+            }
             Some(_) => Some(format!("the batches that end at offset {offset} differ")),
             None if offset < self.copy_start && their.max_timestamp() <= self.cleaning.expired_until_ms => {
                 None
@@ -336,10 +421,11 @@ mod tests {
             ("T+", "T", false, "lacks"),
         ];
         for (source, copy, is_compacted, expected) in table {
-            let (cleaning, copy_start) =
-                (Cleaning { is_compacted, expired_until_ms: 0 }, copy.find(|c| c != '.').unwrap() as i64);
-            let mut walk =
-                Walk { cleaning, copy_start, open: BTreeSet::new(), result: Comparison::default() };
+            let (cleaning, copy_start) = (
+                Cleaning { is_compacted, is_mirrored: true, expired_until_ms: 0 },
+                copy.find(|c| c != '.').unwrap() as i64,
+            );
+            let mut walk = Walk::new(cleaning, copy_start);
             let (theirs, ours, mut at) = (log(source), log(copy), (0, 0));
             while at.0 < theirs.len() && walk.result.differences.is_empty() {
                 let our = ours.get(at.1).map(|bytes| AnyBatch::parse(bytes).unwrap());

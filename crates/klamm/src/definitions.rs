@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
 use klamm_config::text::{TextReader, read_file};
-use klamm_operations::definitions::{Change, Cluster, Definitions, Options, Plan};
+use klamm_operations::definitions::{Change, Cluster, Definitions, File, Options, Plan};
 use serde_json::{Value, json};
 
 use crate::connection::Connection;
@@ -32,6 +32,8 @@ Examples:
   klamm apply cluster.yaml --execute
   # also remove what the file does not name
   klamm apply cluster.yaml --prune --execute
+  # for a pipeline: refuse a plan that can destroy records
+  klamm apply cluster.yaml --protect-records --execute
   # for a pipeline: exit code 1 if the cluster differs from the file
   klamm apply cluster.yaml --check";
 
@@ -67,6 +69,14 @@ pub(crate) struct Apply {
     /// Change nothing, and fail if the plan has a change
     #[arg(long, conflicts_with = "execute")]
     check: bool,
+
+    /// Refuse a plan that can destroy records, as `protect-records: true` in the file does
+    #[arg(long)]
+    protect_records: bool,
+
+    /// Carry out such a plan although the file has `protect-records: true`
+    #[arg(long, conflicts_with = "protect_records")]
+    allow_data_loss: bool,
 
     /// Print JSON
     #[arg(long)]
@@ -135,14 +145,16 @@ impl Export {
         }
         definitions.unread.iter().for_each(|sentence| note(sentence));
         let mut output = Output::stdout();
-        output.bytes(definitions.to_yaml().as_bytes())?;
+        output.bytes(File::protecting(definitions).to_yaml().as_bytes())?;
         output.flush()
     }
 }
 
 impl Apply {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
-        let want = self.parts.select(self.read()?);
+        let file = self.read()?;
+        let protects_records = self.protect_records || file.protects_records && !self.allow_data_loss;
+        let want = self.parts.select(file.definitions);
         if want == Definitions::default() {
             return Err(Failure::usage("the file has none of the parts that --only names"));
         }
@@ -157,7 +169,16 @@ impl Apply {
         }
         let admin = self.connection.admin()?;
         let cluster = Cluster { admin: &admin, registry: registry.as_ref() };
-        let plan = Plan::make(cluster, &want, &Options::pruning(self.prune)).await?;
+        let mut plan = Plan::make(cluster, &want, &Options::pruning(self.prune)).await?;
+        if protects_records {
+            let remedy = if self.protect_records { "leave out --protect-records, and add" } else { "add" };
+            let refusals = plan.destructive.iter().map(|consequence| {
+                format!(
+                    "{consequence}, and records are protected; if that is meant, {remedy} --allow-data-loss"
+                )
+            });
+            plan.obstacles.extend(refusals);
+        }
         let mut output = Output::stdout();
         if !self.json {
             print_plan(&mut output, &plan)?;
@@ -176,14 +197,13 @@ impl Apply {
         output.flush().and(outcome)
     }
 
-    fn read(&self) -> Result<Definitions, Failure> {
+    fn read(&self) -> Result<File, Failure> {
         let is_piped = self.file == Path::new("-");
         let text =
             if is_piped { io::read_to_string(TextReader::new(io::stdin())) } else { read_file(&self.file) };
         let text = text.context(|| format!("cannot read {}", self.file.display()))?;
         let folder = self.file.parent().unwrap_or(Path::new(""));
-        Definitions::parse(&text, &|name| read_file(&folder.join(name)))
-            .context(|| self.file.display().to_string())
+        File::parse(&text, &|name| read_file(&folder.join(name))).context(|| self.file.display().to_string())
     }
 
     async fn carry_out(&self, cluster: Cluster<'_>, plan: &Plan, made: &mut usize) -> Result<(), Failure> {
@@ -225,6 +245,7 @@ fn as_json(plan: &Plan, made: usize) -> Value {
     json!({
         "changes": lines(&plan.changes),
         "irreversible": plan.irreversible,
+        "destructive": plan.destructive,
         "obstacles": plan.obstacles,
         "not_in_file": lines(&plan.spared),
         "made": made,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use clap::builder::PossibleValuesParser;
-use klamm_operations::doctor::{self, CHECKS, Finding, Options, Report, Severity};
+use klamm_operations::doctor::{self, Finding, Options, Report, Severity};
 use klamm_operations::time::parse_duration;
 use serde_json::{Value, json};
 
@@ -44,7 +44,7 @@ pub(crate) struct Doctor {
     sample: Option<i64>,
 
     /// Leave out the findings of these checks, which are named in brackets; several are separated by commas
-    #[arg(long, value_name = "CHECK", value_delimiter = ',', value_parser = PossibleValuesParser::new(CHECKS), hide_possible_values = true)]
+    #[arg(long, value_name = "CHECK", value_delimiter = ',', value_parser = PossibleValuesParser::new(doctor::checks()), hide_possible_values = true)]
     skip: Vec<String>,
 
     /// Print JSON

@@ -12,6 +12,8 @@
 
 pub mod acl_filter;
 mod apply_error;
+pub mod backup_report;
+pub mod broker_modes;
 pub mod cluster;
 mod comparison;
 pub mod configs;

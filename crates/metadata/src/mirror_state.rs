@@ -14,6 +14,8 @@ use crate::configs::ConfigResource;
 
 /// The name of the topic setting.
 pub const MIRROR_STATE: &str = "klamm.mirror.state";
+/// A restore writes a topic as a mirror does, and names this as the peer's cluster.
+pub const RESTORE_PEER: &str = "klamm-restore";
 /// Epochs stay below this, so that they fit into the leader epoch of a committed offset.
 const EPOCH_LIMIT: i32 = 1 << 30;
 
@@ -85,6 +87,11 @@ impl MirrorState {
     /// Returns the state of a topic; `None` for a topic that has no part in an exact mirror.
     pub fn of(image: &MetadataImage, topic: &str) -> Option<Self> {
         image.configs.get(&ConfigResource::topic(topic), MIRROR_STATE)?.parse().ok()
+    }
+
+    /// Whether a restore has created the topic, and has not finished it.
+    pub fn is_being_restored(&self) -> bool {
+        self.peer_cluster_id == RESTORE_PEER && self.role.is_mirrored()
     }
 
     /// Returns the next state, with the same peer.

@@ -1,11 +1,12 @@
-//! The balancer beside a broker. It opens no connection until `klamm.balance.enable` is set.
+//! The balancer beside a broker. It opens no connection until `klamm.balance.enable` is set, or a broker is drained.
 
 use std::sync::Arc;
 
-use klamm_broker::{Observer, Server};
+use klamm_broker::{BalancerStatus, Observer, Server};
 use klamm_client::{Admin, AdminConfig, ClientConfig};
 use klamm_config::BrokerConfig;
 use klamm_net::{Network, TcpNetwork};
+use klamm_operations::balance::Work;
 use klamm_operations::balance::continuous::{self, Host};
 
 /// Takes a sentence about the balancer's work, and whether it is a warning.
@@ -61,7 +62,22 @@ impl Host for Balancer {
     }
 
     fn report(&self, is_warning: bool, text: &str) {
+        self.observer.keep_balancer_event(is_warning, text);
         (self.report)(is_warning, text);
+    }
+
+    fn publish(&self, work: &Work) {
+        self.observer.update_balancer(|status, now_ms| {
+            *status = BalancerStatus {
+                plan: work.plan.clone(),
+                steps_left: work.steps_left,
+                bytes_left: work.bytes_left,
+                steps_total: work.steps_total,
+                failure: work.failure.clone(),
+                notes: work.notes.clone(),
+                looked_at_ms: now_ms,
+            };
+        });
     }
 }
 

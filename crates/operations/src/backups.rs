@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use klamm_client::unstable::{FetchFrom, fetch_one, produce};
 use klamm_client::{Admin, AdminError, NewTopic, Refusal, Topic, TopicPartition};
+use klamm_metadata::backup_report::{self, Report, Verdict};
 use klamm_protocol::ErrorCode;
 use klamm_records::{BatchBuilder, DecompressLimits, NewRecord};
 use serde::{Deserialize, Serialize};
@@ -14,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::{Error, Operation};
 
 /// The topic of the reports.
-pub const TOPIC: &str = "_klamm-backups";
+pub const TOPIC: &str = backup_report::TOPIC;
 
 /// Short segments let compaction keep the topic small.
 const SETTINGS: [(&str, &str); 2] = [("cleanup.policy", "compact"), ("segment.ms", "3600000")];
@@ -22,9 +23,6 @@ const FETCH_BYTES: i32 = 1 << 20;
 const COMMIT_TIMEOUT_MS: i32 = 5000;
 /// Reports that are shown, whatever the topic holds.
 const BACKUPS_MAX: usize = 1000;
-/// A continuous backup is overdue after this many intervals without a report, and [`OVERDUE_MS_MIN`].
-const OVERDUE_INTERVALS: i64 = 3;
-const OVERDUE_MS_MIN: i64 = 120_000;
 
 /// The last report of one backup.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,12 +33,14 @@ pub struct Backup {
     pub place: String,
     /// The time of this report.
     pub reported_ms: i64,
-    /// The time between restore points; `None` for a single run.
+    /// The expected time between restore points; `None` for single runs that were given none.
     pub interval_ms: Option<i64>,
     /// The number of the newest restore point's manifest.
     pub point: Option<u64>,
     /// The time that this point restores.
     pub point_ms: Option<i64>,
+    /// The time that the newest whole restore point restores; `None` too in a report of 75f4ba5.
+    pub whole_point_ms: Option<i64>,
     /// The topics in the backup.
     pub topics: u64,
     /// The bytes of the batches that the newest manifest lists.
@@ -61,9 +61,9 @@ pub enum State {
     Ok,
     /// A long round is on its way.
     Copying,
-    /// The last round failed, or lacks partitions.
+    /// The last round failed or lacks something, or a gap is not accepted yet.
     Failing,
-    /// A continuous backup has stopped reporting.
+    /// The backup has stopped reporting, or its last whole restore point is too old.
     Overdue,
 }
 
@@ -82,20 +82,25 @@ impl State {
 impl Backup {
     /// Returns the state at this time.
     pub fn state(&self, now_ms: i64) -> State {
-        // A single run reports while it copies, so its silence then means that it has died.
-        let interval_ms = self.interval_ms.or(self.is_copying.then_some(0));
-        let patience_ms = interval_ms.map(|ms| ms.saturating_mul(OVERDUE_INTERVALS).max(OVERDUE_MS_MIN));
-        match patience_ms {
-            Some(ms) if now_ms.saturating_sub(self.reported_ms) > ms => State::Overdue,
-            _ if !self.problems.is_empty() => State::Failing,
-            _ if self.is_copying => State::Copying,
-            _ => State::Ok,
+        let report = Report {
+            reported_ms: self.reported_ms,
+            interval_ms: self.interval_ms,
+            point_ms: self.point_ms,
+            whole_point_ms: self.whole_point_ms,
+            is_copying: self.is_copying,
+            has_problems: !self.problems.is_empty(),
+        };
+        match report.verdict(now_ms) {
+            Verdict::Ok => State::Ok,
+            Verdict::Copying => State::Copying,
+            Verdict::Failing => State::Failing,
+            Verdict::Overdue => State::Overdue,
         }
     }
 
-    /// Returns the age of the newest restore point, which is the time that a restore would lose.
+    /// Returns the age of the newest whole restore point, which is the time that a restore would lose.
     pub fn age_ms(&self, now_ms: i64) -> Option<i64> {
-        self.point_ms.map(|ms| now_ms.saturating_sub(ms).max(0))
+        self.whole_point_ms.or(self.point_ms).map(|ms| now_ms.saturating_sub(ms).max(0))
     }
 
     /// Stores this report, and creates the topic if it is missing.
@@ -106,14 +111,30 @@ impl Backup {
                 None => create_topic(admin).await?,
             };
             let value = serde_json::to_vec(self).unwrap_or_default();
-            let mut batch = BatchBuilder::new(0);
-            let (key, value) = (Some(self.place.as_bytes()), Some(&value[..]));
-            batch.append(&NewRecord { timestamp: self.reported_ms, key, value, headers: &[] });
-            let connection = admin.connection(Some(leader(&topic)?)).await?;
-            let name = TopicPartition::new(TOPIC, 0);
-            produce(&connection, &name, topic.id, batch.build(), COMMIT_TIMEOUT_MS).await?.map_err(refused)
+            store(admin, &topic, &self.place, Some(value.as_slice())).await
         })
     }
+}
+
+/// Removes the report of a backup that has ended for good. Returns whether there was one.
+pub fn retire<'a>(admin: &'a Admin, place: &'a str) -> Operation<'a, bool> {
+    Box::pin(async move {
+        let is_listed = list(admin).await?.iter().any(|backup| backup.place == place);
+        match find_topic(admin).await? {
+            Some(topic) if is_listed => store(admin, &topic, place, None).await.map(|()| true),
+            _ => Ok(false),
+        }
+    })
+}
+
+async fn store(admin: &Admin, topic: &Topic, place: &str, value: Option<&[u8]>) -> Result<(), Error> {
+    let mut batch = BatchBuilder::new(0);
+    // A broker refuses a time far ahead of its own, and the report of a wrong clock must arrive too.
+    let timestamp = klamm_records::NO_TIMESTAMP;
+    batch.append(&NewRecord { timestamp, key: Some(place.as_bytes()), value, headers: &[] });
+    let connection = admin.connection(Some(leader(topic)?)).await?;
+    let name = TopicPartition::new(TOPIC, 0);
+    produce(&connection, &name, topic.id, batch.build(), COMMIT_TIMEOUT_MS).await?.map_err(refused)
 }
 
 /// Returns the backups in the order of their places; none if no backup has reported. It needs Read on [`TOPIC`].
@@ -177,21 +198,4 @@ fn leader(topic: &Topic) -> Result<i32, Error> {
 
 fn refused(code: ErrorCode) -> Error {
     AdminError::Refused { what: format!("topic {TOPIC}"), refusal: Refusal { code, message: None } }.into()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn silence_is_overdue_unless_a_single_run_has_ended() {
-        let late = OVERDUE_MS_MIN + 1;
-        let once = Backup::default();
-        let continuous = Backup { interval_ms: Some(1000), ..Backup::default() };
-        let copying = Backup { is_copying: true, ..Backup::default() };
-        let failing = Backup { problems: vec!["the store is down".to_owned()], ..continuous.clone() };
-        let states = |now_ms| [&once, &continuous, &copying, &failing].map(|it| it.state(now_ms));
-        assert_eq!(states(0), [State::Ok, State::Ok, State::Copying, State::Failing]);
-        assert_eq!(states(late), [State::Ok, State::Overdue, State::Overdue, State::Overdue]);
-    }
 }

@@ -241,7 +241,7 @@ pub fn min_isr<'a>(admin: &'a Admin, topics: &[Arc<Topic>]) -> Operation<'a, BTr
     })
 }
 
-fn voters_behind(quorum: &Quorum) -> Vec<i32> {
+pub(crate) fn voters_behind(quorum: &Quorum) -> Vec<i32> {
     let Some(leader) = quorum.voters.iter().find(|voter| voter.id == quorum.leader) else {
         return Vec::new();
     };

@@ -62,7 +62,7 @@ pub struct Event {
     pub at_ms: i64,
     /// The node that logged it.
     pub node: i32,
-    /// One of `broker`, `controller`, `election`, `isr`, `rebalance`, `reload` and `condition`.
+    /// One of `broker`, `controller`, `election`, `isr`, `rebalance`, `reload`, `condition` and `balancer`.
     pub kind: String,
     /// Its subject: a broker's id, a group's id, a listener's name, or nothing.
     pub subject: String,
@@ -216,7 +216,10 @@ pub fn conditions(admin: &Admin) -> Operation<'_, Answers<Condition>> {
     Box::pin(ask_all(admin, facts::CONDITION))
 }
 
-async fn ask_all<T: DeserializeOwned>(admin: &Admin, name: &'static str) -> Result<Answers<T>, crate::Error> {
+pub(crate) async fn ask_all<T: DeserializeOwned>(
+    admin: &Admin,
+    name: &'static str,
+) -> Result<Answers<T>, crate::Error> {
     let brokers = admin.describe_cluster(true).await?.brokers;
     // A client can connect only to the brokers that its metadata names.
     admin.describe_topics([""; 0]).await?;

@@ -9,7 +9,9 @@ use crate::error::all;
 
 /// Whether a setting decides which records are kept.
 pub fn concerns(name: &str) -> bool {
-    [("2", "1"), ("compact", "delete"), ("false", "true")].iter().any(|(old, new)| keeps_less(name, old, new))
+    [("2", "1"), ("compact", "delete"), ("false", "true"), ("true", "false")]
+        .iter()
+        .any(|(old, new)| keeps_less(name, old, new))
 }
 
 /// Whether a topic or a broker keeps fewer records once a setting goes from one value to another.
@@ -17,12 +19,21 @@ pub fn keeps_less(name: &str, old: &str, new: &str) -> bool {
     // A negative limit is none.
     let limit = |text: &str| text.trim().parse().unwrap_or(u64::MAX);
     let has = |policies: &str, policy: &str| policies.split(',').any(|it| it.trim() == policy);
+    let is_true = |text: &str| text.trim().eq_ignore_ascii_case("true");
     match name.strip_prefix("log.").unwrap_or(name) {
         "retention.ms" | "retention.bytes" => limit(new) < limit(old),
         "cleanup.policy" => ["delete", "compact"].iter().any(|it| has(new, it) && !has(old, it)),
         "remote.log.delete.on.disable" => new.trim().eq_ignore_ascii_case("true") && old != new,
-        _ => false,
+        "unclean.leader.election.enable" => is_true(new) && !is_true(old),
+        "remote.storage.enable" => is_true(old) && !is_true(new),
+        name => is_of_compaction(name) && limit(new) < limit(old),
     }
+}
+
+/// Whether a setting says how long compaction spares replaced values and tombstones.
+fn is_of_compaction(name: &str) -> bool {
+    let name = name.trim_start_matches("log.").trim_start_matches("cleaner.");
+    matches!(name, "min.compaction.lag.ms" | "max.compaction.lag.ms" | "delete.retention.ms")
 }
 
 /// Returns those of the changes that delete records, each as `NAME: OLD -> NEW`.
@@ -46,7 +57,13 @@ pub fn deleting<'a>(
         }
         let described = all(admin.describe_configs(&[shown], false).await?, |it| it.name.clone())?;
         let entries: Vec<_> = described.into_iter().flat_map(|(_, entries)| entries).collect();
-        let deleting = changes.iter().filter_map(|change| {
+        // A topic that becomes compacted is named for that.
+        let is_never_compacted = entries.iter().any(|entry| {
+            entry.name == "cleanup.policy"
+                && entry.value.as_ref().is_some_and(|policy| !policy.contains("compact"))
+        });
+        let relevant = changes.iter().filter(|change| !is_never_compacted || !is_of_compaction(&change.name));
+        let deleting = relevant.filter_map(|change| {
             let entry = entries.iter().find(|entry| entry.name == change.name)?;
             let old = entry.value.clone().or_else(|| inherited(scope, entry))?;
             let new = match &change.change {
@@ -92,6 +109,12 @@ mod tests {
             ("cleanup.policy", "delete", "compact, delete", true),
             ("cleanup.policy", "compact,delete", "compact", false),
             ("local.retention.ms", "1000", "1", false),
+            ("min.compaction.lag.ms", "86400000", "0", true),
+            ("log.cleaner.delete.retention.ms", "1000", "999", true),
+            ("log.cleaner.max.compaction.lag.ms", "1000", "1001", false),
+            ("unclean.leader.election.enable", "false", "TRUE", true),
+            ("unclean.leader.election.enable", "true", "false", false),
+            ("remote.storage.enable", "true", "false", true),
         ];
         for (name, old, new, expected) in table {
             assert_eq!(keeps_less(name, old, new), expected, "{name}: {old} -> {new}");

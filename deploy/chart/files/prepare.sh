@@ -97,7 +97,7 @@ prepare_node() {
 # shellcheck disable=SC2034
 prepare_service() {
   [[ $KLAMM_POD_IP != *:* ]] || KLAMM_POD_IP="[$KLAMM_POD_IP]"
-  if [[ -d /etc/klamm/auth && ($component != console || $KLAMM_POD_HAS_API == true) ]]; then
+  if [[ -d /etc/klamm/auth && $component != backup && ($component != console || $KLAMM_POD_HAS_API == true) ]]; then
     KLAMM_POD_API_PASSWORD=$(password api)
     KLAMM_POD_API_PASSWORD_IN_URL=$(printf %s "$KLAMM_POD_API_PASSWORD" | od -An -v -tx1 | tr -d '\n' | tr ' ' %)
     echo "api: $KLAMM_POD_API_PASSWORD" >$run/api-users

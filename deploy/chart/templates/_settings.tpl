@@ -161,6 +161,10 @@ super.users: User:admin
 {{- include "klamm.merged" (list $own $defaults .Values.connect.settings) }}
 {{- end }}
 
+{{- define "klamm.backup.properties" -}}
+{{- include "klamm.properties" .Values.backup.store }}
+{{- end }}
+
 {{- define "klamm.console.properties" -}}
 {{- include "klamm.properties" (include "klamm.connection" . | fromYaml) }}
 {{- end }}

@@ -16,7 +16,7 @@ data:
     {{- .Files.Get "files/prepare.sh" | nindent 4 }}
   client.properties: |
     {{- include "klamm.properties" (include "klamm.client" . | fromYaml) | trim | nindent 4 }}
-  {{- range list "node" "registry" "connect" "console" }}
+  {{- range list "node" "registry" "connect" "console" "backup" }}
   {{- if dig . "enabled" true $.Values.AsMap }}
   {{ . }}.properties: |
     {{- include (printf "klamm.%s.properties" .) $ | trim | nindent 4 }}

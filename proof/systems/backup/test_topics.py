@@ -64,7 +64,7 @@ class Topics(Case):
         self.assertRegex(said, r"empty +empty")
         self.assertEqual(values(self.broker, "empty"), [])
         self.assertNotRegex(said, r"later +later")
-        self.assertIn("only some partitions", said)
+        self.assertIn("those of restore point", said)
 
     def test_a_new_name_and_no_overwriting(self):
         self.point()

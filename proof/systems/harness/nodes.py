@@ -157,12 +157,12 @@ class Case(unittest.TestCase):
         until(lambda: "created" in self.sh(f"klamm topic create first -b {broker}", None), seconds=180, what="Kafka")
         return broker
 
-    def kafka_4(self, count: int) -> str:
+    def kafka_4(self, count: int, more: dict[str, Any] | None = None) -> str:
         """Starts a cluster of Apache Kafka 4.4, and returns its first broker."""
         brokers, voters = [address() for _ in range(count)], [address() for _ in range(count)]
         java = java_with(KAFKA_VERSION)
         for node, broker in enumerate(brokers, 1):
-            file = self.node_file(f"kafka{node}", node, broker, voters, {})
+            file = self.node_file(f"kafka{node}", node, broker, voters, more or {})
             self.format_kafka(java, file)
             self.spawn(f"kafka{node}", *java, "kafka.Kafka", file)
         health = f"klamm cluster health -b {brokers[0]} --brokers {count}"

@@ -30,6 +30,9 @@ pub(crate) struct Catalog {
 pub(crate) struct Pack {
     pub(crate) key: String,
     pub(crate) extents: Vec<Extent>,
+    /// When retention first found records in it that the cluster no longer has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) outdated_ms: Option<i64>,
 }
 
 /// Whole batches of one log.
@@ -44,6 +47,9 @@ pub(crate) struct Extent {
     pub(crate) crc: u32,
     /// The oldest timestamp that a batch begins with.
     pub(crate) oldest_ms: i64,
+    /// The newest timestamp; 0 in a catalog of 75f4ba5.
+    #[serde(default)]
+    pub(crate) newest_ms: i64,
 }
 
 impl Pack {
@@ -120,7 +126,8 @@ mod tests {
         };
         let bytes = [batch(0), batch(1)].concat();
         let crc = checksum(&bytes).unwrap();
-        let extent = Extent { log: 1, start: 0, end: 2, bytes: bytes.len() as u32, crc, oldest_ms: 0 };
+        let extent =
+            Extent { log: 1, start: 0, end: 2, bytes: bytes.len() as u32, crc, oldest_ms: 0, newest_ms: 0 };
         assert_eq!(extent.check("key", &bytes), Ok(()));
         for at in 0..bytes.len() {
             assert!(extent.check("key", &bytes[..at]).is_err(), "cut at {at}");

@@ -8,6 +8,11 @@ use serde::{Deserialize, Serialize};
 use super::CatalogRef;
 use crate::users::Credential;
 
+/// The topic of a schema registry, on which the meaning of the other topics' records depends.
+pub(crate) const SCHEMAS_TOPIC: &str = "_schemas";
+/// A compacted topic with one of these in its name holds positions in other topics, as Connect's offsets do.
+const POSITION_WORDS: [&str; 3] = ["offset", "position", "checkpoint"];
+
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Manifest {
     /// Counts from 1, without gaps.
@@ -16,7 +21,7 @@ pub(crate) struct Manifest {
     pub(crate) writer: String,
     pub(crate) parent_writer: String,
     pub(crate) cluster_id: String,
-    /// The time at which the ends of the partitions were read. It never falls.
+    /// The time at which the ends of the partitions were read. It falls only with a [`Setback`].
     pub(crate) taken_ms: i64,
     /// Whether its round has ended. Otherwise it only saves progress.
     pub(crate) is_point: bool,
@@ -45,6 +50,67 @@ pub(crate) struct Manifest {
     pub(crate) unread: Vec<String>,
     /// Transactional ids that may have been committing while the ends were read.
     pub(crate) committing: Vec<String>,
+    /// `None` in a manifest of 75f4ba5, which also lacks the fields below.
+    #[serde(default)]
+    pub(crate) policy: Option<Policy>,
+    /// The gaps that nobody had accepted when its round began, and those of that round.
+    #[serde(default)]
+    pub(crate) gaps: Vec<Gap>,
+    /// The number and the time of the newest whole restore point before it.
+    #[serde(default)]
+    pub(crate) earlier_whole_point: Option<(u64, i64)>,
+    /// The end of the cluster's metadata log. It falls if the cluster has lost its disks.
+    #[serde(default)]
+    pub(crate) metadata_offset: i64,
+    /// The ids of the topics that the cluster has for itself, and that nobody deletes on purpose.
+    #[serde(default)]
+    pub(crate) own_topic_ids: Vec<String>,
+    #[serde(default)]
+    pub(crate) hold: Option<Hold>,
+    #[serde(default)]
+    pub(crate) setbacks: Vec<Setback>,
+    /// Sentences about objects that retention has read and found damaged.
+    #[serde(default)]
+    pub(crate) damage: Vec<String>,
+}
+
+/// The clock was corrected backwards, so the manifests before this one count as taken by `to_ms` at the latest.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Setback {
+    pub(crate) number: u64,
+    pub(crate) to_ms: i64,
+}
+
+/// The options that a run follows unless it is given others.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Policy {
+    /// The names and patterns of the selection.
+    pub(crate) included: Vec<String>,
+    pub(crate) excluded: Vec<String>,
+    /// `None` keeps everything.
+    pub(crate) retention_ms: Option<i64>,
+    /// The expected time between two restore points.
+    pub(crate) interval_ms: Option<i64>,
+    /// Whether a point counts as whole although a transaction was committing while it was taken.
+    pub(crate) allows_torn_transactions: bool,
+}
+
+/// Records that no restore point has.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Gap {
+    /// The manifest that it first stands in.
+    pub(crate) number: u64,
+    pub(crate) at_ms: i64,
+    pub(crate) text: String,
+    /// Whether the cluster has lost all its topics. Earlier points are then their only copy, and do not expire.
+    pub(crate) is_total: bool,
+}
+
+/// Retention counts back from `since_ms` instead of the present, until `until_ms`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Hold {
+    pub(crate) since_ms: i64,
+    pub(crate) until_ms: i64,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,6 +122,9 @@ pub(crate) struct TopicState {
     /// The brokers' values of the settings that decide which records it keeps.
     pub(crate) inherited: Settings,
     pub(crate) partitions: Vec<Log>,
+    /// The first manifest that has it; 0 if that is of 75f4ba5.
+    #[serde(default)]
+    pub(crate) since_number: u64,
 }
 
 /// One history of a partition. A partition that is copied anew gets another.
@@ -77,6 +146,9 @@ pub(crate) struct Log {
     pub(crate) first_bytes: Option<u64>,
     /// The time of the last target that it has reached.
     pub(crate) copied_ms: i64,
+    /// The time of the first.
+    #[serde(default)]
+    pub(crate) began_ms: Option<i64>,
     /// The reason why the round gave it up.
     pub(crate) problem: Option<String>,
 }
@@ -102,6 +174,9 @@ pub(crate) struct Gone {
     /// The last restore point that has it.
     pub(crate) point: u64,
     pub(crate) at_ms: i64,
+    /// The offsets that its partitions had, which tell one life of a name from another.
+    #[serde(default)]
+    pub(crate) offsets: Option<i64>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -124,11 +199,36 @@ impl Manifest {
             let logs = topic.partitions.iter().zip(0..);
             logs.filter_map(move |(log, index): (_, i32)| Some(format!("{name}-{index} {}", log.lack()?)))
         });
-        self.problems.iter().cloned().chain(of_topics).collect()
+        let since = self.earlier_point.map_or(0, |(number, _)| number);
+        let gaps = self.gaps.iter().filter(|gap| gap.number > since).map(|gap| gap.text.clone());
+        let torn = self.torn_transactions().filter(|_| !self.allows_torn_transactions());
+        self.problems.iter().chain(&self.damage).cloned().chain(gaps).chain(torn).chain(of_topics).collect()
+    }
+
+    /// Returns a sentence if no moment between the commits of transactions was found.
+    pub(crate) fn torn_transactions(&self) -> Option<String> {
+        let ids = self.committing.join(", ");
+        (!ids.is_empty())
+            .then(|| format!("the last transaction of {ids} may be committed in only some partitions"))
+    }
+
+    pub(crate) fn allows_torn_transactions(&self) -> bool {
+        self.policy.as_ref().is_some_and(|policy| policy.allows_torn_transactions)
+    }
+
+    /// Returns the time of an earlier manifest, as corrected by the setbacks since. These times never fall.
+    pub(crate) fn time_of(&self, earlier: &Self) -> i64 {
+        let later = self.setbacks.iter().filter(|setback| setback.number > earlier.number);
+        later.map(|setback| setback.to_ms).fold(earlier.taken_ms, i64::min)
     }
 
     pub(crate) fn is_whole_point(&self) -> bool {
         self.is_point && self.lacks().is_empty()
+    }
+
+    /// Returns the number and the time of the newest whole restore point up to this manifest.
+    pub(crate) fn newest_whole_point(&self) -> Option<(u64, i64)> {
+        if self.is_whole_point() { Some((self.number, self.taken_ms)) } else { self.earlier_whole_point }
     }
 
     pub(crate) fn bytes(&self) -> u64 {
@@ -143,6 +243,11 @@ impl TopicState {
 
     pub(crate) fn is_compacted(&self) -> bool {
         self.setting("cleanup.policy").is_some_and(|policy| policy.contains("compact"))
+    }
+
+    /// Whether its records say how far a program has written other topics. It must never be ahead of those.
+    pub(crate) fn holds_positions(&self, name: &str) -> bool {
+        self.is_compacted() && POSITION_WORDS.iter().any(|word| name.to_ascii_lowercase().contains(word))
     }
 }
 

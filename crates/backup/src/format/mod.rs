@@ -5,6 +5,7 @@
 //! | `klamm-backup` | the format and the cluster's id |
 //! | `manifests/NUMBER.json.zst` | a [`Manifest`] |
 //! | `newest` | the number of a manifest that was written, so that its loss is noticed |
+//! | `accepted` | the number of the last manifest whose gaps a person has accepted |
 //! | `data/NUMBER/WRITER/N.batches` | the batches of one fetch |
 //! | `data/NUMBER/WRITER/N.json.zst` | a [`Catalog`] of such objects |
 //!
@@ -19,14 +20,20 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 pub(crate) use self::catalog::{Catalog, CatalogRef, Extent, Pack, checksum, checksum_after};
-pub(crate) use self::manifest::{Gone, Group, LastBatch, Log, Manifest, Notice, TopicState};
+pub(crate) use self::manifest::{
+    Gap, Gone, Group, Hold, LastBatch, Log, Manifest, Notice, Policy, SCHEMAS_TOPIC, Setback, TopicState,
+};
 use crate::Error;
 use crate::limits::JSON_BYTES_MAX;
 
 pub(crate) const MARKER: &str = "klamm-backup";
 /// The first line of the marker. The second is the cluster's id.
 pub(crate) const FORMAT: &str = "klamm-backup 1";
+/// The same for an encrypted backup, whose marker has the key's id as a third line.
+pub(crate) const ENCRYPTED_FORMAT: &str = "klamm-backup 2";
 pub(crate) const NEWEST: &str = "newest";
+pub(crate) const ACCEPTED: &str = "accepted";
+pub(crate) const DAMAGED: &str = "damaged";
 pub(crate) const MANIFESTS: &str = "manifests";
 pub(crate) const DATA: &str = "data";
 pub(crate) const JSON_SUFFIX: &str = ".json.zst";

@@ -10,11 +10,12 @@ use klamm_client::unstable::{SentWrites, Write, send_mirror_writes};
 use klamm_client::{Admin, BrokerConnection};
 use klamm_exact::bridge;
 use klamm_records::{
-    AnyBatch, BatchBuilder, BatchHeader, Compression, DecompressLimits, MirrorAction, MirrorWrite,
-    RecordError, any_batches,
+    AnyBatch, BatchBuilder, BatchHeader, Compression, DecompressLimits, EndTxnMarker, MirrorAction,
+    MirrorWrite, RecordError, any_batches,
 };
 
 use super::batches::Batches;
+use super::moment::Cut;
 use super::source::{self, Piece, Span};
 use super::{Restore, tier};
 use crate::Error;
@@ -135,8 +136,7 @@ impl Restore {
                         "a batch after offset {end_offset} cannot be cut at the time: {error}"
                     ))
                 };
-                let (batches, end, is_cut) =
-                    take(piece, span, end_offset, self.time_ms).map_err(unreadable)?;
+                let (batches, end, is_cut) = take(piece, span, end_offset, self.cut).map_err(unreadable)?;
                 needed[at].set(if is_cut { i64::MAX } else { end });
                 (ends[at], bytes) = (end, bytes + batches.len() as u64);
                 if end > end_offset {
@@ -157,9 +157,10 @@ impl Restore {
     }
 }
 
-/// Returns the batches of a piece for a log that ends at `log_end`, the end after them, and whether a record later
-/// than `time_ms` follows.
-fn take(piece: Piece, span: &Span, log_end: i64, time_ms: i64) -> Result<(Batches, i64, bool), RecordError> {
+/// Returns the batches of a piece for a log that ends at `log_end`, the end after them, and whether the cut
+/// follows.
+fn take(piece: Piece, span: &Span, log_end: i64, at: Cut) -> Result<(Batches, i64, bool), RecordError> {
+    let time_ms = at.time_ms;
     let (mut new, mut end, mut cut) = (0..0, log_end, None);
     for batch in any_batches(&piece.bytes).flatten() {
         if batch.last_offset() < log_end.max(span.offsets.start) {
@@ -167,6 +168,10 @@ fn take(piece: Piece, span: &Span, log_end: i64, time_ms: i64) -> Result<(Batche
             continue;
         }
         if batch.last_offset() >= piece.end {
+            break;
+        }
+        if at.is_before_commits && batch.last_offset() >= span.floor && is_commit_marker(&batch)? {
+            cut = Some(Vec::new());
             break;
         }
         if batch.max_timestamp() > time_ms && batch.last_offset() >= span.floor {
@@ -187,6 +192,16 @@ fn take(piece: Piece, span: &Span, log_end: i64, time_ms: i64) -> Result<(Batche
         batches.prepend(bridge(log_end, first.base_offset, &[]));
     }
     Ok((batches, end, cut.is_some()))
+}
+
+fn is_commit_marker(batch: &AnyBatch<'_>) -> Result<bool, RecordError> {
+    if !matches!(batch, AnyBatch::V2(batch) if batch.header().attributes.is_control()) {
+        return Ok(false);
+    }
+    let mut records = batch.records(DecompressLimits::default())?;
+    Ok(records
+        .next_record()?
+        .is_some_and(|record| EndTxnMarker::parse(&record).is_ok_and(|marker| marker.committed)))
 }
 
 /// Returns the part of a batch before its first record from `floor` on that is later than `time_ms`; `None` if it

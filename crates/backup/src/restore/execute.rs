@@ -1,6 +1,6 @@
 //! Carries a plan out. A topic's role says how far it is, so an interrupted restore goes on when it is run again.
 //!
-//! 1. Users, settings and ACLs, so that no record is ever readable without its denials.
+//! 1. Users, settings, ACLs and schemas, so that no record is ever readable without its denials or its schema.
 //! 2. Each topic is created as a read-only copy, and gets its records and its groups' offsets.
 //! 3. Its producers are reset, as in the promotion of a mirror, and it becomes writable.
 //! 4. Quotas, which could have slowed the rest.
@@ -31,7 +31,8 @@ impl Restore {
             if !self.plan.obstacles.is_empty() {
                 return Err(Error::Refused(self.plan.obstacles.join("\n")));
             }
-            let (cluster, mut outcome) = (Cluster { admin: &self.admin, registry: None }, Outcome::default());
+            let (cluster, mut outcome) =
+                (Cluster { admin: &self.admin, registry: self.registry.as_ref() }, Outcome::default());
             for user in &self.users {
                 retry(RESTORE_PATIENCE, async || user.write(&self.admin).await).await?;
             }
@@ -116,7 +117,7 @@ impl Restore {
     }
 
     /// Returns the partitions in the order of the spans. A topic that is not this restore's any more is refused.
-    async fn partitions(&self, targets: &[&Target]) -> Result<Vec<Led>, Error> {
+    pub(super) async fn partitions(&self, targets: &[&Target]) -> Result<Vec<Led>, Error> {
         let topics = cluster::topics(&self.admin).await?;
         let names: Vec<_> = targets.iter().map(|it| it.topic.name.as_str()).collect();
         let (states, mut partitions) = (super::states(&self.admin, &names).await?, Vec::new());

@@ -2,8 +2,12 @@
 
 mod appends;
 mod batches;
+mod compare;
 mod execute;
+mod moment;
 mod others;
+mod rights;
+mod schemas;
 mod source;
 mod tier;
 
@@ -11,25 +15,25 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_client::{Admin, NewTopic};
 use klamm_config::setting::Scope;
-use klamm_metadata::mirror_state::{MIRROR_STATE, MirrorRole, MirrorState};
+use klamm_metadata::mirror_state::{MIRROR_STATE, MirrorRole, MirrorState, RESTORE_PEER};
 use klamm_operations::definitions::{self, Settings};
 use klamm_operations::time::now_ms;
-use klamm_remote::Place;
 use serde::Serialize;
 
+pub use self::compare::Comparison;
+use self::moment::Cut;
+use self::schemas::Arrival;
 pub(crate) use self::source::check_coverage;
 use self::source::{Source, Span};
-use crate::format::{CatalogRef, Group, TopicState};
+use crate::format::{CatalogRef, Group, SCHEMAS_TOPIC, TopicState};
+use crate::life::Life;
 use crate::limits::TOPICS_PER_REQUEST_MAX;
 use crate::store::Store;
 use crate::users::Credential;
 use crate::{Error, Moment, Selection, Work, cluster, points};
 
-/// Stands for the peer's cluster in a topic's mirror state, so that no mirror takes the topic for its own.
-const PEER: &str = "klamm-restore";
-
 /// The options of a restore.
-#[derive(Debug, Clone, Default)]
+#[derive(Clone, Default)]
 #[non_exhaustive]
 pub struct RestoreOptions {
     /// The topics. If it names none, users, settings, ACLs and quotas come back too.
@@ -48,6 +52,14 @@ pub struct RestoreOptions {
     pub skips_groups: bool,
     /// Whether users, settings of brokers and groups, ACLs and quotas are left out.
     pub is_only_topics: bool,
+    /// Whether a transaction may be restored in only some of its partitions.
+    pub allows_torn_transactions: bool,
+    /// Whether users and ACLs come back that the cluster has deleted since the backup.
+    pub revives_rights: bool,
+    /// Whether the ids of schemas are neither compared nor imported.
+    pub skips_schemas: bool,
+    /// The cluster's schema registry, which gets the schemas that it lacks.
+    pub registry: Option<klamm_registry::Client>,
 }
 
 /// The things that a restore will do.
@@ -56,13 +68,15 @@ pub struct RestoreOptions {
 pub struct Plan {
     /// The number and the time of the restore point; `None` for a tier.
     pub point: Option<(u64, i64)>,
+    /// Whether that point is whole.
+    pub is_whole: bool,
     /// The topics.
     pub topics: Vec<TopicPlan>,
     /// The groups that get offsets.
     pub groups: Vec<String>,
     /// The users that are created.
     pub users: Vec<String>,
-    /// The settings, ACLs and quotas that are added.
+    /// The settings, ACLs, schemas and quotas that are added.
     pub changes: Vec<String>,
     /// Things that will not be as they were.
     pub warnings: Vec<String>,
@@ -114,7 +128,8 @@ pub struct Restore {
     admin: Admin,
     store: Store,
     stages: Vec<Vec<CatalogRef>>,
-    time_ms: i64,
+    registry: Option<klamm_registry::Client>,
+    cut: Cut,
     targets: Vec<Target>,
     groups: BTreeMap<String, Group>,
     users: Vec<Credential>,
@@ -138,86 +153,102 @@ impl Restore {
     ///
     /// # Errors
     /// An object that the restore needs is missing or has another size, or a manifest or catalog is damaged.
-    pub fn prepare(admin: Admin, place: Place, options: &RestoreOptions) -> Work<'_, Self> {
+    pub fn prepare(admin: Admin, store: Store, options: &RestoreOptions) -> Work<'_, Self> {
         Box::pin(async move {
-            let store = Store(place);
             let present = cluster::topics(&admin).await?;
             let states = states(&admin, &present.keys().map(|name| &**name).collect::<Vec<_>>()).await?;
             let (mut source, moment) = open(&store, options, &states).await?;
-            let time_ms = if let Moment::Time(ms) = moment { ms } else { i64::MAX };
-            let mut manifest = std::mem::take(&mut source.manifest);
-            let point = Some((manifest.number, manifest.taken_ms)).filter(|it| it.0 > 0);
-            let mut plan = Plan { point, warnings: source.warnings, ..Plan::default() };
-            source.topics.retain(|name, _| options.selection.has(name));
-            let mut spans: Vec<_> = source.topics.values_mut().flat_map(|(_, spans)| spans).collect();
-            source::measure(&store, &source.stages, manifest.number, &mut spans).await?;
-            // A topic that only a later point has did not exist at the time, unless a record says so.
-            let existed = |it: &Span| {
-                it.is_past
-                    || it.floor == it.offsets.end && it.logs.contains_key(&0)
-                    || it.oldest_ms.is_some_and(|ms| ms <= time_ms)
+            let (cut, life) = (Cut::of(&source, moment, options), Life::of_cluster(&admin).await?);
+            let goes_on = source.life.as_ref().is_some_and(|earlier| earlier.goes_on_in(&life));
+            let point =
+                Some((source.manifest.number, source.manifest.taken_ms)).filter(|(number, _)| *number > 0);
+            let warnings = std::mem::take(&mut source.warnings);
+            let mut plan = Plan { point, is_whole: source.is_whole, warnings, ..Plan::default() };
+
+            let has_schemas = source.topics.contains_key(SCHEMAS_TOPIC);
+            let restores_schemas = has_schemas
+                && options.selection.has(SCHEMAS_TOPIC)
+                && !options.renames.contains_key(SCHEMAS_TOPIC);
+            // A cluster that has gone on still has the ids that its records had, whether or not the backup has them.
+            let arrival =
+                if restores_schemas || options.skips_schemas || point.is_none() || goes_on && !has_schemas {
+                    Arrival::Imports(Vec::new())
+                } else {
+                    let is_own = states.get(SCHEMAS_TOPIC).is_some_and(MirrorState::is_being_restored);
+                    let topic = present
+                        .get(SCHEMAS_TOPIC)
+                        .filter(|_| !is_own)
+                        .map(|topic| cluster::partitions_of(topic));
+                    schemas::plan(&admin, &store, &source, topic, options, &mut plan).await?
+                };
+            let (selection, imports) = match arrival {
+                Arrival::WithTopic => (options.selection.clone().with_schemas(), Vec::new()),
+                Arrival::Imports(imports) => (options.selection.clone(), imports),
             };
-            source
-                .topics
-                .retain(|_, (_, spans)| point.is_none() || time_ms == i64::MAX || spans.iter().any(existed));
-            let unmatched = options.selection.unmatched(source.topics.keys().map(String::as_str));
+            choose_topics(&store, &mut source, &selection, cut).await?;
+            let unmatched = selection.unmatched(source.topics.keys().map(String::as_str));
             plan.obstacles
                 .extend(unmatched.iter().map(|name| format!("the backup has no topic {name} at this time")));
-            let gone = manifest.gone.iter().filter(|it| options.selection.has(&it.topic));
-            plan.warnings.extend(
-                gone.map(|it| {
-                    format!("an earlier topic {} was deleted; --point {} has it", it.topic, it.point)
-                }),
-            );
-            plan.warnings.extend(
-                manifest.problems.iter().chain(&manifest.unread).map(|it| format!("in the backup, {it}")),
-            );
-            if !manifest.committing.is_empty() {
-                let ids = manifest.committing.join(", ");
-                plan.warnings
-                    .push(format!("the last transaction of {ids} may be committed in only some partitions"));
-            }
-            if time_ms != i64::MAX {
-                let text =
-                    "a transaction that was committing at this time may be committed in only some partitions";
-                plan.warnings.push(text.to_owned());
-            }
-            let (targets, groups, users, changes) = Default::default();
+            plan.judge_point(&source, options);
+            plan.judge_time(&source, cut);
+
+            let Source { topics, mut manifest, stages, .. } = source;
+            let (registry, (targets, groups, users, changes)) =
+                (options.registry.clone(), Default::default());
             let mut restore =
-                Self { admin, store, stages: source.stages, time_ms, targets, groups, users, changes, plan };
+                Self { admin, store, stages, registry, cut, targets, groups, users, changes, plan };
             let brokers = restore.admin.describe_cluster(false).await?.brokers.len() as i16;
-            for (name, (state, spans)) in source.topics {
-                let mut target = restore.target(&name, state, spans, moment, brokers, options);
-                match states.get(&target.topic.name).filter(|it| target.state(it.role) == **it) {
-                    Some(state) if state.role.is_writable() => (target.role, target.step) = (state.role, Step::Done),
-                    Some(state) => (target.role, target.step) = (state.role, Step::Continue),
-                    None if present.contains_key(&*target.topic.name) => restore.plan.obstacles.push(format!(
-                        "topic {} exists, and is never overwritten; delete it, or add --exclude {name} or --topic {name}=NEW",
-                        target.topic.name
-                    )),
-                    None => {}
-                }
-                let (partitions, bytes) = (target.spans.len(), target.spans.iter().map(|it| it.bytes).sum());
-                restore.plan.topics.push(TopicPlan {
-                    name: target.topic.name.clone(),
-                    source: name,
-                    partitions,
-                    bytes,
-                    step: target.step,
-                });
-                restore.targets.push(target);
+            let restored =
+                states.values().filter(|it| it.peer_cluster_id == RESTORE_PEER && it.role.is_writable());
+            let restored: BTreeSet<_> = restored.map(|state| state.peer_topic_id.to_string()).collect();
+            let repeated = topics.values().filter(|(state, _)| restored.contains(&state.id)).count();
+            // A cluster that got these topics from an earlier restore got their rights too, and has gone on since.
+            let goes_on = goes_on || repeated > 0 && repeated == topics.len();
+            if repeated > 0 && !goes_on && !options.is_only_topics && !options.revives_rights {
+                restore.plan.warnings.push(
+                    "some of these topics were restored before; users and ACLs that were deleted since come back, \
+                     unless you add --only-topics"
+                        .to_owned(),
+                );
+            }
+            for (name, (state, spans)) in topics {
+                let target = restore.target(&name, state, spans, moment, brokers, options);
+                let (state, exists) =
+                    (states.get(&target.topic.name), present.contains_key(&*target.topic.name));
+                restore.add_target(name, target, state, exists);
             }
             restore.validate_topics(|name| present.contains_key(name)).await?;
             restore.plan_groups(&mut manifest, options).await?;
-            let is_whole = options.selection.is_whole_cluster();
+            restore.plan.changes.extend(imports.iter().map(ToString::to_string));
+            restore.changes[0].changes.extend(imports);
+            let (is_whole, keeps_rights) = (selection.is_whole_cluster(), goes_on && !options.revives_rights);
             if is_whole && !options.is_only_topics {
-                restore.plan_users(&manifest).await?;
+                restore.plan_users(&manifest, keeps_rights).await?;
             }
             if !options.is_only_topics {
-                restore.plan_definitions(manifest.definitions, is_whole).await?;
+                restore.plan_definitions(manifest.definitions, is_whole, keeps_rights).await?;
             }
             Ok(restore)
         })
+    }
+
+    /// `state` is that of the cluster's topic with the target's name, which tells how far an earlier run has come.
+    fn add_target(&mut self, source: String, mut target: Target, state: Option<&MirrorState>, exists: bool) {
+        let name = target.topic.name.clone();
+        match state.filter(|state| target.state(state.role) == **state) {
+            Some(state) if state.role.is_writable() => (target.role, target.step) = (state.role, Step::Done),
+            Some(state) => (target.role, target.step) = (state.role, Step::Continue),
+            None if exists && name == SCHEMAS_TOPIC => self.plan.obstacles.push(format!(
+                "topic {name} exists, and is never overwritten; add --exclude {name}, which compares the ids of the schemas"
+            )),
+            None if exists => self.plan.obstacles.push(format!(
+                "topic {name} exists, and is never overwritten; delete it, or add --exclude {source} or --topic {source}=NEW"
+            )),
+            None => {}
+        }
+        let (partitions, bytes) = (target.spans.len(), target.spans.iter().map(|span| span.bytes).sum());
+        self.plan.topics.push(TopicPlan { name, source, partitions, bytes, step: target.step });
+        self.targets.push(target);
     }
 
     /// Returns the plan.
@@ -280,7 +311,7 @@ impl Restore {
             role: MirrorRole::Copy,
             epoch: 0,
             peer_topic_id,
-            peer_cluster_id: PEER.to_owned(),
+            peer_cluster_id: RESTORE_PEER.to_owned(),
             peer_alias,
         };
         configs.insert(MIRROR_STATE.to_owned(), copy.to_string());
@@ -321,6 +352,28 @@ impl Target {
     }
 }
 
+/// Leaves the selected topics that existed at the chosen time in the source, and measures them.
+async fn choose_topics(
+    store: &Store,
+    source: &mut Source,
+    selection: &Selection,
+    cut: Cut,
+) -> Result<(), Error> {
+    source.topics.retain(|name, _| selection.has(name));
+    let mut spans: Vec<_> = source.topics.values_mut().flat_map(|(_, spans)| spans).collect();
+    source::measure(store, &source.stages, source.manifest.number, &mut spans).await?;
+    // A topic that only a later point has did not exist at the time, unless a record says so.
+    let existed = |span: &Span| {
+        span.is_past
+            || span.floor == span.offsets.end && span.logs.contains_key(&0)
+            || span.oldest_ms.is_some_and(|ms| ms <= cut.time_ms)
+    };
+    if source.life.is_some() && cut.time_ms != i64::MAX {
+        source.topics.retain(|_, (_, spans)| spans.iter().any(existed));
+    }
+    Ok(())
+}
+
 /// Returns the source, and its moment as the topics' states name it.
 async fn open(
     store: &Store,
@@ -330,8 +383,14 @@ async fn open(
     if store.cluster_id().await?.is_none()
         && let Some(folder) = tier::cluster_folder(store).await?
     {
+        if store.is_encrypted() {
+            return Err(Error::Refused(format!(
+                "{} is a tier, which has no key; leave out --key-file",
+                store.place
+            )));
+        }
         if let Moment::Point(_) = options.moment {
-            return Err(Error::Refused(format!("{} is a tier, which has no restore points", store.0)));
+            return Err(Error::Refused(format!("{} is a tier, which has no restore points", store.place)));
         }
         return Ok((tier::read(store, &folder, &options.selection).await?, options.moment));
     }
@@ -341,7 +400,7 @@ async fn open(
         |name: &String| options.selection.has(name) || options.renames.values().any(|it| it == name);
     let begun = states
         .iter()
-        .filter(|(name, it)| it.peer_cluster_id == PEER && it.role.is_mirrored() && is_chosen(name));
+        .filter(|(name, it)| it.peer_cluster_id == RESTORE_PEER && it.role.is_mirrored() && is_chosen(name));
     let mut begun = begun.filter_map(|(_, it)| it.peer_alias.strip_prefix("backup-")?.parse().ok());
     let moment = begun
         .find(|it| matches!(it, Moment::Point(_)))

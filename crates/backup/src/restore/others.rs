@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use klamm_operations::definitions::{self, AclEntry, Change, Cluster, Definitions};
+use klamm_operations::definitions::{self, Change, Cluster, Definitions};
 
-use super::{Restore, RestoreOptions, Step};
+use super::{Restore, RestoreOptions, Step, rights};
 use crate::format::Manifest;
 use crate::{Error, users};
 
@@ -44,7 +44,7 @@ impl Restore {
         Ok(())
     }
 
-    pub(super) async fn plan_users(&mut self, manifest: &Manifest) -> Result<(), Error> {
+    pub(super) async fn plan_users(&mut self, manifest: &Manifest, keeps_rights: bool) -> Result<(), Error> {
         let present = if manifest.users.is_empty() { Vec::new() } else { users::read(&self.admin).await?.0 };
         // A user with another password must not get the old one back through another mechanism.
         let is_restored = |it: &users::Credential| manifest.users.contains(it);
@@ -57,6 +57,10 @@ impl Restore {
                 .any(|it| it.user == *user && (it.mechanism == credential.mechanism || !is_restored(it)))
             {
                 warnings.insert(format!("user {user} exists, and keeps its password"));
+            } else if keeps_rights {
+                warnings.insert(format!(
+                    "user {user} was deleted since, and stays so; --old-rights brings it back"
+                ));
             } else if credential.keys.is_none() {
                 warnings.insert(format!("user {user} needs a new password: the backup has none"));
             } else {
@@ -70,33 +74,30 @@ impl Restore {
         Ok(())
     }
 
-    /// Some topics bring only their ACLs. A renamed topic gets all those that applied to its old name.
+    /// Some topics bring only their ACLs. With `keeps_rights` the cluster's own rights count, and not the backup's.
     pub(super) async fn plan_definitions(
         &mut self,
         mut want: Definitions,
         is_whole: bool,
+        keeps_rights: bool,
     ) -> Result<(), Error> {
-        let acls = want.acls.take().unwrap_or_default();
+        let stored = want.acls.take().unwrap_or_default();
         if !is_whole {
             want = Definitions::default();
         }
-        let mut wanted: BTreeSet<_> = if is_whole { acls.clone() } else { BTreeSet::new() };
-        for topic in self.plan.topics.iter().filter(|it| !is_whole || it.name != it.source) {
-            let applies = |acl: &&AclEntry| match &*acl.pattern_type {
-                _ if acl.resource_type != "TOPIC" => false,
-                "PREFIXED" => topic.source.starts_with(&acl.name),
-                _ => acl.name == topic.source,
-            };
-            let own = |acl: &AclEntry| match acl.pattern_type == "PREFIXED"
-                && topic.name.starts_with(&acl.name)
-            {
-                true => acl.clone(),
-                false => {
-                    AclEntry { name: topic.name.clone(), pattern_type: "LITERAL".to_owned(), ..acl.clone() }
-                }
-            };
-            wanted.extend(acls.iter().filter(applies).map(own));
-        }
+        let present = match keeps_rights {
+            true => {
+                let like = Definitions { acls: Some(BTreeSet::new()), ..Definitions::default() };
+                Some(
+                    Definitions::read_like(Cluster { admin: &self.admin, registry: None }, &like)
+                        .await?
+                        .acls
+                        .unwrap_or_default(),
+                )
+            }
+            false => None,
+        };
+        let wanted = rights::wanted(&stored, present.as_ref(), is_whole, &mut self.plan);
         want.acls = Some(wanted).filter(|acls| !acls.is_empty());
         let have = Definitions::read_like(Cluster { admin: &self.admin, registry: None }, &want).await?;
         // A single broker's settings name its listeners and files, which another broker need not have.

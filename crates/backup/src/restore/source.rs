@@ -13,6 +13,7 @@ use klamm_operations::time::format_time;
 use super::batches::Batches;
 use super::tier::Segment;
 use crate::format::{self, CatalogRef, Extent, Manifest, Pack, TopicState, checksum_after};
+use crate::life::Life;
 use crate::limits::{CONCURRENCY_MAX, FILES_AHEAD_MAX, READS_AHEAD_MAX};
 use crate::store::{Store, beside, joined};
 use crate::{Error, Moment, points};
@@ -25,6 +26,14 @@ pub(super) struct Source {
     /// The catalogs of that point, and for a time those of the next one.
     pub(super) stages: Vec<Vec<CatalogRef>>,
     pub(super) warnings: Vec<String>,
+    /// The life of the cluster at that point; `None` for a tier.
+    pub(super) life: Option<Life>,
+    /// Whether that point is whole.
+    pub(super) is_whole: bool,
+    /// Whether that point was taken by the chosen time, so that it can stand for the transactions at that time.
+    pub(super) is_past: bool,
+    /// The time of the next point, if records are taken from it.
+    pub(super) next_ms: Option<i64>,
 }
 
 /// The records of one partition.
@@ -40,6 +49,8 @@ pub(super) struct Span {
     pub(super) segments: Vec<Segment>,
     pub(super) bytes: u64,
     pub(super) oldest_ms: Option<i64>,
+    /// The oldest and the newest timestamp of the records that were written between the two points.
+    pub(super) between_ms: Option<(i64, i64)>,
     /// A sentence that names the object by which it is incomplete.
     pub(super) lack: Option<String>,
 }
@@ -74,6 +85,7 @@ impl Source {
 
     /// Without `is_past` the point is later than the chosen time.
     fn of_point(mut manifest: Manifest, is_past: bool) -> Self {
+        let (life, is_whole) = (Some(Life::of_manifest(&manifest)), manifest.is_whole_point());
         let (key, mut topics) = (format::manifest_key(manifest.number), BTreeMap::new());
         for (name, mut state) in std::mem::take(&mut manifest.topics) {
             let spans = state.partitions.drain(..).zip(0..).map(|(log, index): (_, i32)| Span {
@@ -87,12 +99,21 @@ impl Source {
             let spans = spans.collect();
             topics.insert(name, (state, spans));
         }
-        Self { topics, stages: vec![std::mem::take(&mut manifest.catalogs)], manifest, warnings: Vec::new() }
+        Self {
+            topics,
+            stages: vec![std::mem::take(&mut manifest.catalogs)],
+            manifest,
+            life,
+            is_whole,
+            is_past,
+            ..Self::default()
+        }
     }
 
     /// Adds the records of the next point that continue this one's.
     fn extended(mut self, next: Manifest) -> Self {
         let next = Self::of_point(next, false);
+        self.next_ms = Some(next.manifest.taken_ms);
         self.stages.extend(next.stages);
         let mut ending: Vec<_> =
             self.topics.keys().filter(|it| !next.topics.contains_key(*it)).cloned().collect();
@@ -101,6 +122,10 @@ impl Source {
                 self.topics.entry(name.clone()).or_insert_with(|| (state.clone(), Vec::new()));
             if known.id != state.id {
                 ending.push(name);
+                continue;
+            }
+            if state.holds_positions(&name) {
+                // As the offsets of groups, positions stay those of the earlier point, behind all data.
                 continue;
             }
             for (index, mut later) in later.into_iter().enumerate() {
@@ -164,6 +189,11 @@ pub(super) async fn measure(
                     spans[*at].bytes += u64::from(extent.bytes);
                     spans[*at].oldest_ms =
                         Some(spans[*at].oldest_ms.unwrap_or(i64::MAX).min(extent.oldest_ms));
+                    if stage > 0 && extent.bytes > 0 {
+                        let (oldest_ms, newest_ms) = spans[*at].between_ms.unwrap_or((i64::MAX, i64::MIN));
+                        spans[*at].between_ms =
+                            Some((oldest_ms.min(extent.oldest_ms), newest_ms.max(extent.newest_ms)));
+                    }
                 }
                 needed.extend(is_needed.then_some(pack));
             }
@@ -208,7 +238,7 @@ pub(super) fn pieces<'a>(
             async move { joined(read.await) }
         })
     });
-    let ahead = if store.0.folder().is_some() { FILES_AHEAD_MAX } else { READS_AHEAD_MAX };
+    let ahead = if store.place.folder().is_some() { FILES_AHEAD_MAX } else { READS_AHEAD_MAX };
     reads.try_buffered(ahead).boxed_local()
 }
 
@@ -277,7 +307,7 @@ impl Wanted {
 }
 
 pub(super) fn unreadable(store: &Store, key: &str, error: &io::Error) -> Error {
-    Error::Store(format!("cannot read {}/{key}: {error}", store.0))
+    Error::Store(format!("cannot read {}/{key}: {error}", store.place))
 }
 
 #[cfg(test)]
@@ -286,10 +316,19 @@ mod tests {
 
     #[test]
     fn logs_take_turns_and_each_keeps_its_order() {
-        let extent = |log: u8| Extent { log: log.into(), start: 0, end: 1, bytes: 1, crc: 0, oldest_ms: 0 };
+        let extent = |log: u8| Extent {
+            log: log.into(),
+            start: 0,
+            end: 1,
+            bytes: 1,
+            crc: 0,
+            oldest_ms: 0,
+            newest_ms: 0,
+        };
         let pack = |key: &str| Pack {
             key: key.to_owned(),
             extents: key.bytes().filter(u8::is_ascii_lowercase).map(extent).collect(),
+            outdated_ms: None,
         };
         let packs = interleaved(["a1", "a2", "a3", "b1", "a4b2", "b3", "c1", "c2"].map(pack).into());
         let keys: Vec<_> = packs.iter().map(|pack| pack.key.as_str()).collect();

@@ -20,6 +20,8 @@ pub(super) struct Cursor {
     is_fresh: bool,
     /// The losses that it has noticed, as sentences.
     pub(super) notices: Vec<String>,
+    /// The records that were deleted before it could copy them, as sentences.
+    pub(super) gaps: Vec<String>,
 }
 
 /// The result of one fetch.
@@ -37,13 +39,13 @@ pub(super) enum Taken {
 pub(super) type Ids = std::cell::Cell<u64>;
 
 impl Cursor {
-    /// `log` is the partition's in the last manifest. `is_first` says that the backup has not seen the cluster
-    /// before, and `is_known` that this process has compared the log already.
+    /// `log` is the partition's in the last manifest. `is_first` says that the backup cannot have missed its first
+    /// offsets, and `is_known` that this process has compared the log already.
     pub(super) fn new(led: Led, log: Option<Log>, ids: &Ids, is_first: bool, is_known: bool) -> Self {
-        let is_fresh = log.is_none() && is_first;
+        let is_fresh = is_first && log.as_ref().is_none_or(|log| log.end == 0);
         let log = log.map_or_else(|| new_log(ids, 0), |log| Log { problem: None, ..log });
         let must_compare = !is_known || log.leader_epoch != led.leader_epoch;
-        Self { led, log, is_compacted: false, must_compare, is_fresh, notices: Vec::new() }
+        Self { led, log, is_compacted: false, must_compare, is_fresh, notices: Vec::new(), gaps: Vec::new() }
     }
 
     /// Aims at the end of the offsets that the partition has.
@@ -64,8 +66,10 @@ impl Cursor {
         if offsets.start > self.log.end {
             if !self.is_fresh {
                 let (name, first, last) = (&self.led.name, self.log.end, offsets.start - 1);
-                self.notices
-                    .push(format!("{name}: offsets {first} to {last} were deleted before they were copied"));
+                // Kafka Streams deletes the records of these topics as soon as it has read them.
+                let list =
+                    if name.topic.ends_with("-repartition") { &mut self.notices } else { &mut self.gaps };
+                list.push(format!("{name}: offsets {first} to {last} were deleted before they were copied"));
             }
             (self.log.start, self.log.end) = (offsets.start, offsets.start);
         }
@@ -95,7 +99,7 @@ impl Cursor {
 
     /// Takes the answer to a fetch from [`Self::fetch_offset`].
     pub(super) fn take(&mut self, bytes: &[u8], ids: &Ids) -> Result<Taken, BatchError> {
-        let (mut new, mut moved, mut oldest_ms) = (0..0, false, i64::MAX);
+        let (mut new, mut moved, mut oldest_ms, mut newest_ms) = (0..0, false, i64::MAX, 0);
         let (mut end, mut last) = (self.log.end, self.log.last);
         for batch in any_batches(bytes) {
             let batch = batch?;
@@ -115,6 +119,7 @@ impl Cursor {
             } else {
                 new.end += batch.bytes().len();
                 (end, last, oldest_ms) = (mark.offset.saturating_add(1), Some(mark), oldest_ms.min(first_ms));
+                newest_ms = newest_ms.max(batch.max_timestamp());
             }
         }
         if new.is_empty() && end == self.log.end {
@@ -123,7 +128,7 @@ impl Cursor {
         let (log, start, crc) = (self.log.id, self.log.end, checksum(&bytes[new.clone()])?);
         self.log.bytes += new.len() as u64;
         (self.log.end, self.log.last, self.log.leader_epoch) = (end, last, self.led.leader_epoch);
-        Ok(Taken::Extent(Extent { log, start, end, bytes: new.len() as u32, crc, oldest_ms }, new))
+        Ok(Taken::Extent(Extent { log, start, end, bytes: new.len() as u32, crc, oldest_ms, newest_ms }, new))
     }
 
     /// Whether the log goes on. `found` is the partition's first batch that reaches the last copied offset.
@@ -238,7 +243,8 @@ mod tests {
             let (cursor, extents) = round(Some(first), letters, offsets.clone(), epoch);
             assert_eq!((cursor.log.id, extents), (id, Vec::from_iter(new)), "{letters} {offsets:?}");
             assert_eq!(cursor.log.start..cursor.log.end, offsets, "{letters}");
-            let said = cursor.notices.concat();
+            assert_eq!(cursor.gaps.len(), usize::from(notice.contains("deleted")), "{letters}");
+            let said = cursor.notices.concat() + &cursor.gaps.concat();
             assert!(said.contains(notice) && said.is_empty() == notice.is_empty(), "{letters}: {said}");
         }
     }

@@ -5,8 +5,10 @@ use std::collections::BTreeMap;
 use super::cursor::{Cursor, Ids};
 use super::lane::Task;
 use super::survey::{Survey, Surveyed};
-use crate::format::{Gone, Log, Manifest, Notice, TopicState};
-use crate::limits::{NOTICES_MAX, REGROWTH_BYTES_MIN};
+use crate::Selection;
+use crate::format::{Gap, Gone, Log, Manifest, Notice, TopicState};
+use crate::life::Life;
+use crate::limits::{NOTICES_MAX, REGROWTH_BYTES_MIN, SENTENCES_MAX};
 
 /// How a round treats the logs that it finds.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -20,8 +22,15 @@ pub(super) enum Trust {
 }
 
 impl Manifest {
-    /// Returns a task for each partition, in the order in which they are copied.
-    pub(super) fn adopt(&mut self, survey: Survey, ids: &Ids, trust: Trust) -> Vec<Task> {
+    /// Returns a task for each partition, in the order in which they are copied. `watched` is the selection of
+    /// the round before; a topic outside it has no history to miss.
+    pub(super) fn adopt(
+        &mut self,
+        survey: Survey,
+        ids: &Ids,
+        trust: Trust,
+        watched: Option<&Selection>,
+    ) -> Vec<Task> {
         self.taken_ms = self.taken_ms.max(survey.taken_ms);
         let is_gone = |name: &String, id: &String| survey.topics.get(name).is_none_or(|now| now.id != *id);
         let gone = self.topics.iter().filter(|(name, topic)| is_gone(name, &topic.id));
@@ -29,14 +38,18 @@ impl Manifest {
             self.remove_topic(&name, survey.topics.contains_key(&name));
         }
         let (mut tasks, mut classes) = (Vec::new(), BTreeMap::new());
-        for (name, Surveyed { id, state, partitions }) in survey.topics {
-            let mut earlier = self.topics.remove(&name).unwrap_or_default();
+        for (name, Surveyed { id, state, is_copy, partitions }) in survey.topics {
+            let new = || TopicState { since_number: self.number, ..TopicState::default() };
+            let mut earlier = self.topics.remove(&name).unwrap_or_else(new);
             let mut logs = std::mem::take(&mut earlier.partitions).into_iter();
-            let mut topic = TopicState { id, ..state.unwrap_or(earlier) };
+            let mut topic = TopicState { id, since_number: earlier.since_number, ..state.unwrap_or(earlier) };
             let (is_compacted, count) = (topic.is_compacted(), classes.len() + 1);
             let class = *classes.entry(topic.setting("retention.ms").map(str::to_owned)).or_insert(count);
+            // A restore or a mirror begins a topic at the first offset that its source still has.
+            let is_unwatched = logs.len() == 0 && watched.is_none_or(|watched| !watched.has(&name));
+            let is_first = is_unwatched || is_copy;
             for (led, offsets) in partitions {
-                let mut cursor = Cursor::new(led, logs.next(), ids, self.number == 1, trust == Trust::Known);
+                let mut cursor = Cursor::new(led, logs.next(), ids, is_first, trust == Trust::Known);
                 cursor.is_compacted = is_compacted;
                 match offsets {
                     Ok(offsets) => cursor.aim(offsets, ids),
@@ -58,26 +71,50 @@ impl Manifest {
         tasks
     }
 
-    /// Whether the log of a compacted partition may miss tombstones, or holds mostly records that are replaced.
+    /// Notes a gap if the cluster has come back without its disks. Call it before the survey is adopted.
+    pub(super) fn check_life(&mut self, now: &Life, at_ms: i64) {
+        let is_lost = !self.topics.is_empty() && !Life::of_manifest(self).goes_on_in(now);
+        if is_lost && let Some((point, _)) = self.earlier_whole_point.or(self.earlier_point) {
+            let text = format!(
+                "the cluster has lost all its topics, and has kept its id; --point {point} restores them"
+            );
+            self.gaps.push(Gap { number: self.number, at_ms, text, is_total: true });
+        }
+        self.metadata_offset = now.metadata_offset.unwrap_or(self.metadata_offset);
+        self.own_topic_ids.clone_from(&now.own_topic_ids);
+    }
+
+    /// Whether the log of a compacted partition may miss tombstones, holds mostly records that are replaced, or
+    /// has kept records that compaction has erased for as long as the policy allows.
     fn is_stale(&self, topic: &TopicState, log: &Log) -> bool {
         let Some(first_bytes) = log.first_bytes else { return false };
         let kept_ms = topic.setting("delete.retention.ms").and_then(|ms| ms.parse().ok()).unwrap_or(0);
         log.end < log.target && self.taken_ms - log.copied_ms > kept_ms
             || log.bytes > 2 * first_bytes + REGROWTH_BYTES_MIN
+            || log.bytes > 0 && log.began_ms.is_some_and(|began_ms| self.is_erasure_due(began_ms))
     }
 
     pub(super) fn remove_topic(&mut self, name: &str, is_made_again: bool) {
-        self.topics.remove(name);
+        let Some(topic) = self.topics.remove(name) else { return };
         self.groups
             .values_mut()
             .filter(|_| !is_made_again)
             .for_each(|group| drop(group.offsets.remove(name)));
         let what =
             if is_made_again { "was deleted and made again" } else { "is gone, or no longer selected" };
-        let Some((point, _)) = self.earlier_point else { return self.notice(format!("topic {name} {what}")) };
-        self.notice(format!("topic {name} {what}; restore points up to {point} keep its records"));
-        self.gone.retain(|gone| gone.topic != name);
-        self.gone.push(Gone { topic: name.to_owned(), point, at_ms: self.taken_ms });
+        let Some((point, _)) = self.earlier_point.filter(|(point, _)| *point >= topic.since_number) else {
+            return self.notice(format!("topic {name} {what}"));
+        };
+        let offsets = Some(topic.partitions.iter().map(|log| log.end - log.start).sum());
+        self.notice(format!(
+            "topic {name} {what}; restore points up to {point} keep its records of their time"
+        ));
+        // Each life of a name stays listed, because the last one may be an accident of a producer.
+        self.gone.push(Gone { topic: name.to_owned(), point, at_ms: self.taken_ms, offsets });
+        let mut lives = self.gone.iter().enumerate().filter(|(_, gone)| gone.topic == name);
+        if let Some((oldest, _)) = lives.nth_back(SENTENCES_MAX) {
+            self.gone.remove(oldest);
+        }
     }
 
     /// Takes the logs and the notices of the tasks.
@@ -86,12 +123,24 @@ impl Manifest {
         for Task { cursor, .. } in tasks {
             if !cursor.has_work() && cursor.log.problem.is_none() {
                 cursor.log.copied_ms = self.taken_ms;
+                cursor.log.began_ms.get_or_insert(self.taken_ms);
                 cursor.log.first_bytes.get_or_insert(cursor.log.bytes);
             }
             cursor.notices.drain(..).for_each(|text| self.notice(text));
+            cursor.gaps.drain(..).for_each(|text| self.gap(text));
             if let Some(topic) = self.topics.get_mut(&*cursor.led.name.topic) {
                 topic.partitions[cursor.led.name.partition as usize] = cursor.log.clone();
             }
+        }
+    }
+
+    fn gap(&mut self, text: String) {
+        tracing::warn!("{text}");
+        self.gaps.push(Gap { number: self.number, at_ms: self.taken_ms, text, is_total: false });
+        if self.gaps.len() > NOTICES_MAX
+            && let Some(oldest) = self.gaps.iter().position(|gap| !gap.is_total)
+        {
+            self.gaps.remove(oldest);
         }
     }
 

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use klamm_client::unstable::{Fetched, FetchedPartition};
 use klamm_client::{Admin, BrokerConnection, ErrorCode};
+use klamm_exact::Bandwidth;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
@@ -44,6 +45,7 @@ pub(super) struct Slice<'a> {
     pub(super) store: &'a Store,
     pub(super) ids: &'a Ids,
     pub(super) buffers: &'a Buffers,
+    pub(super) bandwidth: &'a Bandwidth,
     pub(super) next_key: &'a dyn Fn(&str) -> String,
     pub(super) ends: Instant,
     pub(super) extents: Cell<usize>,
@@ -98,7 +100,7 @@ impl Slice<'_> {
                 Ok((extents, parts)) => {
                     let (store, key) = (self.store.clone(), (self.next_key)(".batches"));
                     self.extents.set(self.extents.get() + extents.len());
-                    packs.push(Pack { key: key.clone(), extents });
+                    packs.push(Pack { key: key.clone(), extents, outdated_ms: None });
                     uploads.spawn(async move { store.put(&key, parts.into_iter().collect()).await });
                 }
                 Err(error) => {
@@ -123,12 +125,19 @@ impl Slice<'_> {
         connection: &BrokerConnection,
         tasks: &mut [&mut Task],
     ) -> Result<(Vec<Extent>, Vec<Bytes>), Error> {
+        self.bandwidth.ready().await;
         let room = self.buffers.room.clone().acquire_owned().await;
         let room = room.map_err(|error| Error::Refused(error.to_string()))?;
         let buffer = self.buffers.free.lock().pop();
         let buffer = buffer.unwrap_or_else(|| Vec::with_capacity(FETCH_BYTES + FRAME_HEAD_BYTES));
-        let fetch = cluster::fetch(tasks.iter().map(|task| (&task.cursor.led, task.cursor.fetch_offset())));
+        // A throttled fetch takes at most a second's worth, so that it is no burst.
+        let bytes_max = self.bandwidth.bytes_per_second().map_or(FETCH_BYTES, |rate| rate as usize);
+        let fetch = cluster::fetch(
+            tasks.iter().map(|task| (&task.cursor.led, task.cursor.fetch_offset())),
+            bytes_max,
+        );
         let fetched = fetch.send(connection, buffer).await?;
+        self.bandwidth.spend(fetched.partitions.iter().map(|partition| partition.batches.len()).sum());
         fetched.error_code.check().map_err(|code| Error::Cluster(cluster::answered(code)))?;
         let answers = fetched.in_order_of(&fetch);
         let (taken, has_moved) = self.take(&fetched, answers, tasks);

@@ -23,15 +23,18 @@ pub(super) struct Ledger {
 }
 
 impl Ledger {
-    /// Marks an empty place as this cluster's, or goes on with the backup that it holds.
-    pub(super) async fn open(store: Store, cluster_id: &str) -> Result<Self, Error> {
-        let (place, marker) = (&store.0, Bytes::from(format!("{}\n{cluster_id}\n", format::FORMAT)));
-        let numbers = store.checked_numbers().await?;
+    /// Marks an empty place as this cluster's, or goes on with the backup that it holds. Only a backup that
+    /// copies everything anew goes on after its newest manifest was lost.
+    pub(super) async fn open(store: Store, cluster_id: &str, is_anew: bool) -> Result<Self, Error> {
+        let (place, marker) = (&store.place, store.marker(cluster_id));
+        // The marker goes first, so that a wrong key is named as such and not as damage.
+        let owner = store.cluster_id().await?;
+        let numbers = if is_anew { store.numbers().await? } else { store.checked_numbers().await? };
         let last = match numbers.last() {
             Some(number) => store.manifest(*number).await?,
             None => Manifest { cluster_id: cluster_id.to_owned(), ..Manifest::default() },
         };
-        if last.cluster_id == cluster_id && store.cluster_id().await?.is_none() {
+        if last.cluster_id == cluster_id && owner.is_none() {
             store.create(format::MARKER, marker.clone()).await?;
         }
         let owners = [Some(last.cluster_id.clone()), store.cluster_id().await?];
@@ -67,7 +70,10 @@ impl Ledger {
         let newest = numbers.last().copied().unwrap_or(0);
         if newest < self.last.number {
             let key = format::manifest_key(self.last.number);
-            return Err(Error::Store(format!("{} no longer has {key}; is it still mounted?", self.store.0)));
+            return Err(Error::Store(format!(
+                "{} no longer has {key}; is it still mounted?",
+                self.store.place
+            )));
         }
         if newest > self.last.number {
             let manifest = self.store.manifest(newest).await?;
@@ -81,7 +87,7 @@ impl Ledger {
         if manifest.writer.starts_with(&self.process) {
             return Ok(());
         }
-        let (place, key) = (&self.store.0, format::manifest_key(manifest.number));
+        let (place, key) = (&self.store.place, format::manifest_key(manifest.number));
         Err(Error::Refused(format!("another backup writes to {place}: it has written {key}; this one stops")))
     }
 
@@ -93,6 +99,7 @@ impl Ledger {
             parent_writer: self.last.writer.clone(),
             is_point: false,
             earlier_point: self.last.newest_point(),
+            earlier_whole_point: self.last.newest_whole_point(),
             dropped: Vec::new(),
             ..self.last.clone()
         }
@@ -140,7 +147,7 @@ impl Ledger {
 
     /// Returns the object for which a write was refused. S3 also refuses while another write is on its way.
     async fn occupant(&self, key: &str) -> Result<Bytes, Error> {
-        let pending = || Error::Store(format!("another write of {}/{key} is on its way", self.store.0));
+        let pending = || Error::Store(format!("another write of {}/{key} is on its way", self.store.place));
         self.store.get(key).await?.ok_or_else(pending)
     }
 

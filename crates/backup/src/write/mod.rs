@@ -5,9 +5,12 @@
 //! restore point.
 
 mod cursor;
+mod cut;
 mod draft;
 mod lane;
 mod ledger;
+mod policy;
+mod report;
 mod retention;
 mod survey;
 
@@ -17,37 +20,44 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use klamm_client::{Admin, AdminError, ErrorCode};
-use klamm_operations::backups;
-use klamm_operations::time::{format_time, now_ms};
-use klamm_remote::Place;
+use klamm_client::Admin;
+use klamm_exact::Bandwidth;
+use klamm_operations::time::now_ms;
 use serde::Serialize;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use self::cursor::Ids;
 use self::draft::Trust;
 use self::lane::{Buffers, Slice, Task};
 use self::ledger::Ledger;
-use crate::format::{Manifest, Pack};
+pub use self::policy::Retention;
+use crate::format::{Manifest, Pack, Policy};
+use crate::life::Life;
 use crate::limits::{
-    FAILED_ROUND_PAUSE_MAX, LEADER_PATIENCE, REPORT_PATIENCE, RETRY_PAUSE_MIN, SENTENCES_MAX, SLICE_MAX,
+    FAILED_ROUND_PAUSE_MAX, INTERVAL_MS_DEFAULT, LEADER_PATIENCE, OBJECT_CHECK_INTERVAL, SLICE_MAX,
     SLICE_MIN, SWEEP_INTERVAL_MS_MAX,
 };
 use crate::points::Point;
 use crate::store::Store;
-use crate::{Error, Selection, Work, cluster};
+use crate::{Error, Selection, Work, cluster, gaps};
 
-/// The options of a backup.
+/// The options of a backup. The location stores the first four, and a run without one follows the stored value.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct BackupOptions {
     /// The topics whose records are copied.
-    pub selection: Selection,
-    /// Every time within this span stays restorable; `None` keeps everything.
-    pub retention_ms: Option<i64>,
+    pub selection: Option<Selection>,
+    /// How long restore points are kept.
+    pub retention: Option<Retention>,
+    /// The time between restore points. For a single run it is the time until the next is expected.
+    pub interval_ms: Option<i64>,
+    /// Whether a point counts as whole although a transaction may be half there. Commits are then never held.
+    pub allows_torn_transactions: Option<bool>,
+    /// The bytes per second to fetch at most.
+    pub throttle: Option<u64>,
     /// Whether the first round copies everything again, instead of building on the objects that exist.
     pub is_anew: bool,
-    /// Whether the backup reports its state in the cluster's topic [`backups::TOPIC`].
+    /// Whether the backup reports its state in the cluster's topic [`klamm_operations::backups::TOPIC`].
     pub reports: bool,
 }
 
@@ -61,6 +71,9 @@ pub struct Round {
     pub copied_bytes: u64,
     /// Sentences that name the parts that the cluster does not show.
     pub unread: Vec<String>,
+    /// What the point lacks, and the gaps of earlier rounds that nobody has accepted. The backup is failing unless
+    /// this is empty.
+    pub problems: Vec<String>,
 }
 
 /// The writer of one cluster's backup in one place.
@@ -69,7 +82,14 @@ pub struct Backup {
     options: BackupOptions,
     ledger: Ledger,
     trust: Trust,
-    interval: Option<Duration>,
+    /// The location's policy before this run, and that of this run with its selection.
+    stored: Policy,
+    policy: Policy,
+    selection: Selection,
+    is_continuous: bool,
+    bandwidth: Bandwidth,
+    /// When it last found all objects that it needs.
+    objects_found_at: Option<Instant>,
     /// The last failure of a report, which is logged only once.
     report_failure: Option<String>,
 }
@@ -78,19 +98,47 @@ impl Backup {
     /// Contacts the cluster and the place, and marks an empty place as this cluster's.
     ///
     /// # Errors
-    /// The place holds another cluster's backup, its newest manifest is damaged, or either cannot be reached.
-    pub fn open(admin: Admin, place: Place, options: BackupOptions) -> Work<'static, Self> {
+    /// The place holds another cluster's backup, its newest manifest is damaged, it has lost the backup that it held, or
+    /// either cannot be reached.
+    pub fn open(admin: Admin, store: Store, options: BackupOptions) -> Work<'static, Self> {
         Box::pin(async move {
             let cluster_id = admin.describe_cluster(false).await?.cluster_id;
-            let ledger = Ledger::open(Store(place), &cluster_id).await?;
+            if options.reports && !options.is_anew {
+                report::check_history(&admin, &store).await?;
+            }
+            let ledger = Ledger::open(store, &cluster_id, options.is_anew).await?;
             let trust = if options.is_anew { Trust::None } else { Trust::Stored };
-            Ok(Self { admin, options, ledger, trust, interval: None, report_failure: None })
+            let stored = ledger.policy().await?;
+            let policy = stored.clone().with(&options);
+            Ok(Self {
+                selection: policy.selection()?,
+                bandwidth: Bandwidth::new(options.throttle.unwrap_or(0)),
+                admin,
+                options,
+                ledger,
+                trust,
+                stored,
+                policy,
+                is_continuous: false,
+                objects_found_at: None,
+                report_failure: None,
+            })
         })
+    }
+
+    /// Returns a sentence for each loss that follows because the options are narrower than the location's policy, and
+    /// for the exclusions that they lift.
+    pub fn narrowing(&self) -> Result<Vec<String>, Error> {
+        policy::narrowing(&self.ledger.last, &self.stored, &self.policy)
     }
 
     /// Makes one restore point. `progress` gets the bytes copied so far. Dropping the future is safe.
     pub fn once<'a>(&'a mut self, progress: &'a dyn Fn(u64)) -> Work<'a, Round> {
         Box::pin(async move {
+            if self.ledger.last.number == 0 {
+                // The first round may be long, and the topic of the reports is a sign of the cluster's life.
+                self.report(None).await;
+            }
             let outcome = self.round(progress).await;
             if outcome.is_err() {
                 self.ledger.rename();
@@ -103,14 +151,12 @@ impl Backup {
         })
     }
 
-    /// Begins a round every `interval`. Failures of the cluster and the store are logged and outlasted.
-    pub fn run<'a>(
-        &'a mut self,
-        interval: Duration,
-        done: &'a mut dyn FnMut(&Round),
-    ) -> Work<'a, Infallible> {
+    /// Begins a round in every interval. Failures of the cluster and the store are logged and outlasted.
+    pub fn run<'a>(&'a mut self, done: &'a mut dyn FnMut(&Round)) -> Work<'a, Infallible> {
         Box::pin(async move {
-            self.interval = Some(interval);
+            let interval_ms = *self.policy.interval_ms.get_or_insert(INTERVAL_MS_DEFAULT);
+            let interval = Duration::from_millis(interval_ms.max(1).unsigned_abs());
+            self.is_continuous = true;
             loop {
                 let began = Instant::now();
                 match self.once(&|_| {}).await {
@@ -130,12 +176,22 @@ impl Backup {
 
     async fn round(&mut self, progress: &dyn Fn(u64)) -> Result<Round, Error> {
         self.ledger.check_alone().await?;
-        let mut draft = self.ledger.draft();
-        let survey = survey::take(&self.admin, &self.options.selection, &mut draft).await?;
+        let (mut draft, life) = (self.ledger.draft(), Life::of_cluster(&self.admin).await?);
+        self.check_cluster_id(&life.cluster_id)?;
+        draft.check_clock(now_ms(), life.controller_ms)?;
+        // The gaps of an unfinished round belong to the point that this round makes, even if they are accepted.
+        let open = gaps::open(&self.ledger.store, &draft).await?;
+        let last_point = draft.earlier_point.map_or(0, |(number, _)| number);
+        draft.gaps.retain(|gap| gap.number > last_point || open.contains(gap));
+        let watched =
+            draft.policy.replace(self.policy.clone()).map(|policy| policy.selection()).transpose()?;
+        let survey = survey::take(&self.admin, &self.selection, &mut draft).await?;
         self.check_cluster().await?;
-        let ids = Ids::new(draft.last_log_id);
-        let mut tasks = draft.adopt(survey, &ids, self.trust);
-        let horizon_ms = self.due_horizon(&draft);
+        let (ids, before_ms, surveyed_ms) = (Ids::new(draft.last_log_id), draft.taken_ms, survey.taken_ms);
+        draft.check_life(&life, surveyed_ms);
+        let mut tasks = draft.adopt(survey, &ids, self.trust, watched.as_ref());
+        let is_intact = self.check_objects(&mut draft).await?;
+        let horizon_ms = self.due_horizon(&mut draft, before_ms, surveyed_ms).filter(|_| is_intact);
         if horizon_ms.is_some() || self.trust == Trust::None {
             self.ledger.drop_unneeded(&mut draft, self.trust == Trust::None).await?;
         }
@@ -175,26 +231,44 @@ impl Backup {
             self.ledger.expire(horizon_ms).await?;
         }
         let last = &self.ledger.last;
-        Ok(Round { point: Point::of(last), copied_bytes, unread: last.unread.clone() })
+        let problems = report::problems(&self.ledger.store, last);
+        Ok(Round { point: Point::of(last), copied_bytes, unread: last.unread.clone(), problems })
+    }
+
+    /// Returns whether the objects that the draft builds on exist, and names the others in its problems.
+    async fn check_objects(&mut self, draft: &mut Manifest) -> Result<bool, Error> {
+        let is_recent = self.objects_found_at.is_some_and(|at| at.elapsed() < OBJECT_CHECK_INTERVAL);
+        if is_recent || self.trust == Trust::None {
+            return Ok(true);
+        }
+        let lost = self.ledger.lost_objects(draft).await?;
+        self.objects_found_at = lost.is_empty().then(Instant::now);
+        draft.problems.extend(lost);
+        Ok(self.objects_found_at.is_some())
     }
 
     async fn check_cluster(&self) -> Result<(), Error> {
-        let (now, known) =
-            (self.admin.describe_cluster(false).await?.cluster_id, &self.ledger.last.cluster_id);
-        if now == *known {
+        self.check_cluster_id(&self.admin.describe_cluster(false).await?.cluster_id)
+    }
+
+    fn check_cluster_id(&self, now: &str) -> Result<(), Error> {
+        let known = &self.ledger.last.cluster_id;
+        if now == known {
             return Ok(());
         }
-        let place = &self.ledger.store.0;
+        let place = &self.ledger.store.place;
         Err(Error::Refused(format!(
             "{place} holds the backup of cluster {known}, and the brokers now are cluster {now}"
         )))
     }
 
     /// Returns the oldest time that has to stay restorable, if retention is to run in this round.
-    fn due_horizon(&self, draft: &Manifest) -> Option<i64> {
-        let retention_ms = self.options.retention_ms?;
+    fn due_horizon(&self, draft: &mut Manifest, before_ms: i64, now_ms: i64) -> Option<i64> {
+        let retention_ms = self.policy.retention_ms?;
+        let horizon_ms = draft.horizon_ms(retention_ms, before_ms, now_ms);
         let is_due = draft.taken_ms - draft.swept_ms >= SWEEP_INTERVAL_MS_MAX.min(retention_ms / 8);
-        (is_due || self.interval.is_none()).then(|| draft.taken_ms.saturating_sub(retention_ms))
+        let is_only_copy = draft.gaps.iter().any(|gap| gap.is_total);
+        ((is_due || !self.is_continuous) && !is_only_copy).then_some(horizon_ms)
     }
 
     async fn copy_slice(
@@ -213,7 +287,16 @@ impl Backup {
         }
         let (admin, store, next_key) =
             (&self.admin, &self.ledger.store, &|suffix: &str| self.ledger.next_key(suffix));
-        let slice = Slice { admin, store, ids, buffers, next_key, ends, extents: Cell::new(0) };
+        let slice = Slice {
+            admin,
+            store,
+            ids,
+            buffers,
+            bandwidth: &self.bandwidth,
+            next_key,
+            ends,
+            extents: Cell::new(0),
+        };
         let packs = try_join_all(lanes.into_iter().map(|(leader, tasks)| slice.copy(leader, tasks))).await?;
         Ok(packs.concat())
     }
@@ -250,51 +333,5 @@ impl Backup {
             range.into_iter().for_each(|range| task.cursor.align(range, ids));
         }
         Ok(())
-    }
-
-    /// Tells the cluster the state of the backup. A failure of that is no failure of the backup.
-    async fn report(&mut self, failure: Option<&Error>) {
-        if !self.options.reports {
-            return;
-        }
-        let (last, mut report) = (&self.ledger.last, backups::Backup::default());
-        (report.place, report.reported_ms) = (self.ledger.store.0.to_string(), now_ms());
-        report.interval_ms = self.interval.map(|interval| interval.as_millis() as i64);
-        (report.point, report.point_ms) = last.newest_point().unzip();
-        (report.topics, report.bytes) = (last.topics.len() as u64, last.bytes());
-        report.is_copying = !last.is_point && failure.is_none();
-        let lacks = if last.is_point { last.lacks() } else { Vec::new() };
-        report.problems = cluster::abridged(failure.iter().map(ToString::to_string).chain(lacks).collect());
-        let notices = last.notices.iter().rev().map(|it| format!("{}: {}", format_time(it.at_ms), it.text));
-        report.notices = last.unread.iter().cloned().chain(notices).take(SENTENCES_MAX).collect();
-        let failure = match timeout(REPORT_PATIENCE, publish(&report, &self.admin)).await {
-            Ok(outcome) => outcome.err().map(|error| error.to_string()),
-            Err(_) => Some("the cluster does not answer".to_owned()),
-        };
-        if let Some(reason) = failure.as_ref().filter(|_| failure != self.report_failure) {
-            tracing::warn!(
-                "the backup cannot report its state, so `klamm backup status` is out of date: {reason}"
-            );
-        }
-        self.report_failure = failure;
-    }
-}
-
-/// The first report creates its topic, which the brokers learn of a moment later. A single run has no next report.
-async fn publish(report: &backups::Backup, admin: &Admin) -> Result<(), klamm_operations::Error> {
-    loop {
-        match report.publish(admin).await {
-            Err(klamm_operations::Error::Admin(AdminError::Refused { refusal, .. }))
-                if matches!(
-                    refusal.code,
-                    ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
-                        | ErrorCode::UNKNOWN_TOPIC_ID
-                        | ErrorCode::NOT_LEADER_OR_FOLLOWER
-                ) =>
-            {
-                sleep(RETRY_PAUSE_MIN).await
-            }
-            outcome => return outcome,
-        }
     }
 }

@@ -3,40 +3,146 @@
 //! A new manifest drops the objects whose records the cluster no longer has, and lists them. They are deleted
 //! once all manifests before it have expired. So every kept manifest can be restored, and no step has to read
 //! all of them.
+//!
+//! An object that has such records beside others is written again without them, once they have stayed for long.
 
 use std::collections::HashMap;
+use std::ops::Range;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use klamm_records::any_batches;
 
 use super::ledger::Ledger;
-use crate::Error;
-use crate::format::{self, Catalog, Manifest, Pack};
-use crate::limits::CONCURRENCY_MAX;
+use crate::format::{self, Catalog, Extent, Manifest, Pack};
+use crate::limits::{CONCURRENCY_MAX, SENTENCES_MAX};
+use crate::{Error, cluster};
+
+/// The offsets of a manifest's logs, by their ids.
+type Logs = HashMap<u64, Range<i64>>;
+
+fn lost(object: &str, fault: &str) -> String {
+    format!("{object} {fault}; run the backup once with --anew")
+}
+
+fn offsets_of_logs(manifest: &Manifest) -> Logs {
+    let logs = manifest.topics.values().flat_map(|topic| &topic.partitions);
+    logs.map(|log| (log.id, log.start..log.end)).collect()
+}
+
+fn is_needed(pack: &Pack, logs: &Logs) -> bool {
+    pack.extents.iter().any(|extent| logs.get(&extent.log).is_some_and(|log| extent.overlaps(log)))
+}
 
 impl Ledger {
     /// Drops the objects that have no offset of the draft's logs. `is_anew` also drops damaged catalogs.
     pub(super) async fn drop_unneeded(&self, draft: &mut Manifest, is_anew: bool) -> Result<(), Error> {
-        let logs = draft.topics.values().flat_map(|topic| &topic.partitions);
-        let logs: HashMap<_, _> = logs.map(|log| (log.id, log.start..log.end)).collect();
-        let is_needed =
-            |pack: &Pack| pack.extents.iter().any(|it| logs.get(&it.log).is_some_and(|log| it.overlaps(log)));
+        let logs = offsets_of_logs(draft);
+        draft.damage.clear();
         for entry in std::mem::take(&mut draft.catalogs) {
             let catalog = match self.store.catalog(&entry).await {
                 // A log that could not be begun anew still needs it.
                 Err(Error::Damaged { .. }) if is_anew && logs.values().all(|log| log.is_empty()) => continue,
                 catalog => catalog?,
             };
-            let (packs, unneeded): (Vec<_>, Vec<_>) = catalog.packs.into_iter().partition(is_needed);
-            if unneeded.is_empty() {
+            let mut packs = Vec::new();
+            for pack in &catalog.packs {
+                let kept = match is_needed(pack, &logs) {
+                    true => Some(self.without_erased(pack, &logs, draft).await?),
+                    false => None,
+                };
+                draft
+                    .dropped
+                    .extend(kept.as_ref().is_none_or(|kept| kept.key != pack.key).then(|| pack.key.clone()));
+                packs.extend(kept);
+            }
+            if packs == catalog.packs {
                 draft.catalogs.push(entry);
                 continue;
             }
             if !packs.is_empty() {
                 draft.catalogs.push(self.write_catalog(Catalog { packs }, entry.level).await?);
             }
-            draft.dropped.extend(unneeded.into_iter().map(|pack| pack.key).chain([entry.key]));
+            draft.dropped.push(entry.key);
         }
         Ok(())
+    }
+
+    /// Returns the pack as the draft is to name it. One that has records which the cluster has erased gets the time of
+    /// that, and later a successor without them. Most packs lose all their records before, and are never rewritten.
+    async fn without_erased(&self, pack: &Pack, logs: &Logs, draft: &mut Manifest) -> Result<Pack, Error> {
+        let is_erased = |extent: &Extent| logs.get(&extent.log).is_none_or(|log| extent.start < log.start);
+        if !pack.extents.iter().any(is_erased) {
+            return Ok(pack.clone());
+        }
+        let outdated_ms = pack.outdated_ms.map_or(draft.taken_ms, |ms| ms.min(draft.taken_ms));
+        if draft.is_erasure_due(outdated_ms) {
+            match self.rewrite(pack, logs).await {
+                Err(Error::Damaged { object, fault }) if draft.damage.len() < SENTENCES_MAX => {
+                    draft.damage.push(lost(&object, &fault))
+                }
+                Err(Error::Damaged { .. }) => {}
+                rewritten => return rewritten,
+            }
+        }
+        Ok(Pack { outdated_ms: Some(outdated_ms), ..pack.clone() })
+    }
+
+    /// Writes the batches of a pack that the logs still have as a new one.
+    async fn rewrite(&self, pack: &Pack, logs: &Logs) -> Result<Pack, Error> {
+        let object = self.store.get_range(&pack.key, 0..pack.bytes()).await?;
+        let (mut extents, mut parts) = (Vec::new(), Vec::new());
+        for (extent, position) in pack.positions() {
+            let Some(log) = logs.get(&extent.log).filter(|log| extent.overlaps(log)) else { continue };
+            let whole = object.slice(position.start as usize..position.end as usize);
+            // The new checksum must not cover up damage.
+            extent.check(&pack.key, &whole)?;
+            let erased = any_batches(&whole).flatten().take_while(|batch| batch.last_offset() < log.start);
+            let kept = whole.slice(erased.map(|batch| batch.bytes().len()).sum::<usize>()..);
+            let crc = format::checksum(&kept).map_err(|error| Error::damaged(&pack.key, error))?;
+            extents.push(Extent {
+                start: extent.start.max(log.start),
+                bytes: kept.len() as u32,
+                crc,
+                ..extent
+            });
+            parts.push(kept);
+        }
+        let key = self.next_key(".batches");
+        self.store.put(&key, parts.into_iter().collect()).await?;
+        Ok(Pack { key, extents, outdated_ms: None })
+    }
+
+    /// Returns a sentence for each object that the draft needs and that is missing, has another size, or has failed
+    /// a check.
+    pub(super) async fn lost_objects(&self, draft: &Manifest) -> Result<Vec<String>, Error> {
+        let logs = offsets_of_logs(draft);
+        let (mut sentences, damaged) = (Vec::new(), crate::damage::listed(&self.store).await?);
+        let mut note = |outcome: Result<(), Error>| match outcome {
+            Err(Error::Damaged { object, fault }) => {
+                sentences.push(lost(&object, &fault));
+                Ok(())
+            }
+            other => other,
+        };
+        for entry in &draft.catalogs {
+            let packs = match self.store.catalog(entry).await {
+                Ok(catalog) => catalog.packs,
+                Err(error) => note(Err(error)).map(|()| Vec::new())?,
+            };
+            let needed = stream::iter(packs.iter().filter(|pack| is_needed(pack, &logs)));
+            let checks = needed.map(async |pack| {
+                self.store.check_size(&pack.key, pack.bytes()).await?;
+                match damaged.contains(&pack.key) {
+                    true => Err(Error::damaged(&pack.key, "has failed a check of its content")),
+                    false => Ok(()),
+                }
+            });
+            let mut checks = checks.buffered(CONCURRENCY_MAX);
+            while let Some(outcome) = checks.next().await {
+                note(outcome)?;
+            }
+        }
+        Ok(cluster::abridged(sentences))
     }
 
     /// Deletes the manifests before the last whole restore point up to `horizon_ms`, and their objects.
@@ -45,7 +151,7 @@ impl Ledger {
         let mut kept = numbers.first().copied().unwrap_or(0);
         for number in &numbers {
             match self.readable(*number).await? {
-                Some(manifest) if manifest.taken_ms > horizon_ms => break,
+                Some(manifest) if self.last.time_of(&manifest) > horizon_ms => break,
                 Some(manifest) if manifest.is_whole_point() => kept = *number,
                 _ => {}
             }

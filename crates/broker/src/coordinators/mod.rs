@@ -30,12 +30,14 @@ use groups::GroupCoordinator;
 use producer_ids::ProducerIds;
 use share_state::ShareCoordinator;
 use transactions::TransactionCoordinator;
+use transactions::hold::CommitHold;
 
 /// All coordinators of a broker.
 pub(crate) struct Coordinators {
     replicas: Arc<Replicas>,
     machines: Machines,
     producer_ids: ProducerIds,
+    commit_hold: CommitHold,
 }
 
 /// The machines of the three internal topics.
@@ -49,7 +51,7 @@ impl Coordinators {
     /// Returns coordinators that lead no partition yet.
     pub(crate) fn new(replicas: Arc<Replicas>) -> Self {
         let machines = Machines::new(replicas.node(), &replicas.node().config());
-        Self { replicas, machines, producer_ids: ProducerIds::default() }
+        Self { replicas, machines, producer_ids: ProducerIds::default(), commit_hold: CommitHold::default() }
     }
 
     pub(crate) fn node(&self) -> &Arc<Node> {
@@ -85,6 +87,10 @@ impl Coordinators {
     /// The partition of `__transaction_state` that a transactional id belongs to.
     pub(crate) fn transaction_partition(&self, transactional_id: &str) -> i32 {
         self.machines.transactions.partition_for(transactional_id, &self.node().image())
+    }
+
+    pub(crate) fn commit_hold(&self) -> &CommitHold {
+        &self.commit_hold
     }
 
     /// Producer ids that nobody has.

@@ -227,6 +227,7 @@ const SERVED: &[Served] = &[
     served(ApiKey::AlterScramKeys, On::Both, handlers::scram_keys::alter),
     served(ApiKey::MirrorCommit, On::Broker, handlers::respelled::commit),
     served(ApiKey::ListRecordTimes, On::Broker, handlers::respelled::list_times),
+    served(ApiKey::HoldCommits, On::Broker, handlers::hold_commits::handle),
 ];
 
 /// Handles one request frame, whose last bytes were read at `received_at`.

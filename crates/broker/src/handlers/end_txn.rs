@@ -20,6 +20,9 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let request: EndTxnRequest<'_> = context.decode(&mut body)?;
     let (request, broker, version) = (request.into_static(), context.broker.clone(), context.version);
     context.respond_after(async move {
+        if request.committed {
+            broker.coordinators().commit_hold().wait().await;
+        }
         let raises_epoch = version >= EPOCH_BUMP_SINCE;
         let partition = broker.coordinators().transaction_partition(&request.transactional_id);
         let wants_id = || {

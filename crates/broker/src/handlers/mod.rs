@@ -58,6 +58,7 @@ mod group_description;
 mod group_reply;
 pub(crate) mod heartbeat;
 mod heavy;
+pub(crate) mod hold_commits;
 pub(crate) mod incremental_alter_configs;
 pub(crate) mod init_producer_id;
 pub(crate) mod join_group;

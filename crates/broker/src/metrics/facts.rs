@@ -11,12 +11,13 @@ use crate::replicas::traffic::TrafficSample;
 pub(crate) type Fact = (&'static str, fn(&Metrics) -> Value);
 
 /// Taking one lasts as long as there are partitions or connections.
-pub(crate) const FACTS: [Fact; 5] = [
+pub(crate) const FACTS: [Fact; 6] = [
     (facts::EVENTS, events),
     (facts::TOPICS, topics),
     (facts::PARTITIONS, partitions),
     (facts::CLIENTS, clients),
     (facts::CONDITION, condition),
+    (facts::BALANCER, super::balancer::fact),
 ];
 
 fn events(metrics: &Metrics) -> Value {

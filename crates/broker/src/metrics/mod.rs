@@ -10,6 +10,8 @@
 //! - The series that grow with topics, partitions or groups are bounded ([`crate::limits`]), and what is left
 //!   out is counted.
 
+mod backups;
+mod balancer;
 mod clients;
 mod cluster;
 mod condition;
@@ -70,6 +72,7 @@ pub(crate) struct Metrics {
     traffic: Box<[Traffic]>,
     started_ms: i64,
     clients: ClientMetrics,
+    backup_reports: parking_lot::Mutex<backups::Reports>,
     /// Set if requests are traced.
     spans: OnceLock<Arc<Spans>>,
 }
@@ -96,6 +99,7 @@ impl Metrics {
             traffic,
             started_ms,
             clients: ClientMetrics::default(),
+            backup_reports: Default::default(),
             spans: OnceLock::new(),
         }
     }

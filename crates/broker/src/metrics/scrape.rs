@@ -41,6 +41,8 @@ fn write(page: &mut Page, metrics: &Metrics, groups: &GroupSamples) {
     quorum::write(page, &metrics.replicas().controller_client().handle().replica_status().borrow());
     let leaders_omitted = super::topics::write(page, metrics.replicas());
     super::condition::write(page, metrics);
+    super::balancer::write(page, metrics);
+    super::backups::write(page, metrics);
     groups.write(page);
     coordination::write(page, metrics);
     super::tier::write(page, metrics);

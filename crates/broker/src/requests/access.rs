@@ -84,7 +84,8 @@ fn need(api: ApiKey, version: i16, role: ListenerRole) -> Need {
         | A::UnregisterBroker
         | A::UnregisterController
         | A::AddRaftVoter
-        | A::RemoveRaftVoter => Need::Cluster(Alter),
+        | A::RemoveRaftVoter
+        | A::HoldCommits => Need::Cluster(Alter),
         A::ListConfigResources | A::DescribeClientQuotas => Need::Cluster(DescribeConfigs),
         A::DescribeNode | A::DescribeScramKeys => Need::Cluster(DescribeConfigs),
         // The controller checks the request that this one is forwarded as.

@@ -1,6 +1,6 @@
 //! The rights of the balancer, which is a client with a node's own identity.
 //!
-//! They exist only while the cluster balances itself. The active controller cannot see on which listener a
+//! They exist only while the cluster balances itself or drains a broker. The active controller cannot see on which listener a
 //! forwarded request came in, so the broker that has checked it sends the unspecified address as the client's.
 //! No client can have that address, and a sender of envelopes can name any principal anyway.
 
@@ -46,7 +46,10 @@ impl Security {
 
     fn is_balancer(&self, peer: &Peer) -> bool {
         let (config, client) = (self.node().config(), peer.session.client());
-        (config.klamm_balance_enable || !config.klamm_balance_in_flight.is_empty())
+        let has_work = config.klamm_balance_enable
+            || !config.klamm_balance_in_flight.is_empty()
+            || !config.klamm_balance_draining_brokers.is_empty();
+        has_work
             && peer.role == ListenerRole::Broker
             && *peer.listener == *self.node().inter_broker_listener()
             && *client.principal != Principal::anonymous()

@@ -1,11 +1,11 @@
 //! Klamm's own requests, in the old spelling for a node that does not offer them.
 
-use klamm_protocol::ApiKey;
 use klamm_protocol::extensions::{
     AlterScramKeysRequest, AlterScramKeysResponse, DescribeNodeRequest, DescribeNodeResponse,
-    DescribeScramKeysRequest, DescribeScramKeysResponse, MirrorCommitRequest, MirrorCommitResponse,
-    old_spellings,
+    DescribeScramKeysRequest, DescribeScramKeysResponse, HoldCommitsRequest, MirrorCommitRequest,
+    MirrorCommitResponse, old_spellings,
 };
+use klamm_protocol::{ApiKey, ErrorCode};
 
 use crate::{BrokerConnection, RequestError};
 
@@ -59,4 +59,13 @@ pub async fn alter_scram_keys(
     }
     let old = old_spellings::alter_scram_keys::request(request);
     node.call(&old).await.map(old_spellings::alter_scram_keys::read_response)
+}
+
+/// Asks a broker to delay the commits of its transactions for at most this long; 0 ends the delay. A node that does
+/// not offer the request answers `UNSUPPORTED_VERSION`.
+pub async fn hold_commits(broker: &BrokerConnection, duration_ms: i32) -> Result<ErrorCode, RequestError> {
+    if !offers(broker, ApiKey::HoldCommits) {
+        return Ok(ErrorCode::UNSUPPORTED_VERSION);
+    }
+    Ok(broker.call(&HoldCommitsRequest { duration_ms }).await?.error_code)
 }

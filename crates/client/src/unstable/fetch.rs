@@ -37,6 +37,17 @@ pub struct Fetch<'a> {
     pub session_id: i32,
     /// The epoch in the session; 0 begins one, and −1 uses none.
     pub session_epoch: i32,
+    /// Whether the answer ends before the first open transaction, and names the aborted ones.
+    pub is_committed_only: bool,
+}
+
+/// The records of a producer from an offset up to its next marker, which aborts them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct AbortedRun {
+    /// The producer.
+    pub producer_id: i64,
+    /// The first offset of the transaction in this partition.
+    pub first_offset: i64,
 }
 
 /// A leader's answer. The batches stay in the frame that they came in.
@@ -68,6 +79,8 @@ pub struct FetchedPartition {
     pub log_start_offset: i64,
     /// The position of its batches in the frame. Apache Kafka may cut the last one short.
     pub batches: Range<usize>,
+    /// The aborted transactions among them, if the fetch has asked for committed records.
+    pub aborted: Vec<AbortedRun>,
 }
 
 /// The batches of a single partition.
@@ -89,6 +102,7 @@ impl<'a> Fetch<'a> {
             partition_max_bytes: max_bytes,
             session_id: 0,
             session_epoch: -1,
+            is_committed_only: false,
         }
     }
 
@@ -101,7 +115,11 @@ impl<'a> Fetch<'a> {
         for topic in &response.responses {
             partitions.extend(topic.partitions.iter().map(|data| {
                 let batches = data.records.as_ref().and_then(|records| records.as_bytes());
+                let aborted = data.aborted_transactions.iter().flatten();
+                let aborted = aborted
+                    .map(|run| AbortedRun { producer_id: run.producer_id, first_offset: run.first_offset });
                 FetchedPartition {
+                    aborted: aborted.collect(),
                     topic: topic.topic.to_string(),
                     topic_id: topic.topic_id,
                     partition: data.partition_index,
@@ -132,6 +150,7 @@ impl<'a> Fetch<'a> {
         FetchRequest {
             max_wait_ms: self.max_wait_ms,
             min_bytes: 1,
+            isolation_level: i8::from(self.is_committed_only),
             max_bytes: self.max_bytes,
             session_id: self.session_id,
             session_epoch: self.session_epoch,

@@ -6,6 +6,8 @@ mod extensions;
 mod fetch;
 mod produce;
 
-pub use self::extensions::{alter_scram_keys, describe_node, describe_scram_keys, mirror_commit, offers};
-pub use self::fetch::{Batches, Fetch, FetchFrom, Fetched, FetchedPartition, fetch_one};
+pub use self::extensions::{
+    alter_scram_keys, describe_node, describe_scram_keys, hold_commits, mirror_commit, offers,
+};
+pub use self::fetch::{AbortedRun, Batches, Fetch, FetchFrom, Fetched, FetchedPartition, fetch_one};
 pub use self::produce::{SentWrites, Write, produce, send_mirror_writes};

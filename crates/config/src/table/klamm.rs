@@ -7,8 +7,12 @@ settings! { pub(super) KLAMM:
         "Whether the cluster [balances itself](balancing.md): it fills new brokers, relieves full disks, and rebuilds the replicas of a broker that stays away.";
     int "klamm.balance.disk.max.percent" = "85", between(1, 100), cluster_wide, done:
         "Share of a volume above which the balancer moves replicas off it.";
+    list "klamm.balance.draining.brokers" = "", any, cluster_wide, done:
+        "Set by `klamm broker decommission`: the brokers that are being emptied, each with its throttle if it has one.";
+    list "klamm.balance.maintenance.brokers" = "", any, cluster_wide, done:
+        "Set by `klamm broker maintenance`: the brokers that lead only where no other replica can.";
     list "klamm.balance.excluded.brokers" = "", any, cluster_wide, done:
-        "Ids of brokers that get no replicas from the balancer. `klamm broker decommission` adds its broker until it is unregistered.";
+        "Ids of brokers that get no replicas from the balancer.";
     list "klamm.balance.excluded.topics" = "", any, cluster_wide, done:
         "Topics whose replicas the balancer leaves where they are; a name that ends in `*` is a prefix.";
     string "klamm.balance.in.flight" = "", any, cluster_wide, done:

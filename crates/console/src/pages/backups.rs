@@ -31,6 +31,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
                     (facts(&[
                         ("State", &badge(tone, state.name())),
                         ("Restore point", &known(it.point_ms, ago)),
+                        ("Whole restore point", &known(it.whole_point_ms.or(it.point_ms.filter(|_| it.problems.is_empty())), ago)),
                         ("Interval", &it.interval_ms.map_or("once".to_owned(), duration)),
                         ("Topics", &count(it.topics)),
                         ("Size", &size(it.bytes as i64)),

@@ -1,5 +1,6 @@
 //! Requests in, records and responses out, on clusters of one and of several brokers.
 
+mod broker_modes;
 mod cluster;
 mod configs;
 mod features;

@@ -1,24 +1,26 @@
 //! `klamm backup` and `klamm restore`.
 
+mod drill;
 mod inspect;
 mod restore;
 
+use std::collections::BTreeSet;
 use std::os::unix::fs::DirBuilderExt;
-use std::path::PathBuf;
-use std::time::Duration;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
-use klamm_backup::{BackupOptions, Round, Selection};
+use klamm_backup::{BackupOptions, Key, Retention, Round, Selection, Store};
 use klamm_operations::time::{format_time, parse_duration};
 use klamm_remote::Place;
 
 pub(crate) use self::restore::Restore;
-use crate::arguments::key_value;
+use crate::arguments::{key_value, rate};
 use crate::connection::Connection;
 use crate::count::counted;
 use crate::failure::{Context, Failure, note};
 use crate::output::Output;
 use crate::progress_line::ProgressLine;
+use crate::question::Consent;
 use crate::signals;
 use crate::units::shown_bytes;
 
@@ -34,27 +36,32 @@ Examples:
   # one every minute, kept for 30 days
   klamm backup --to s3://bucket/prod --store-config s3.conf --retention 30d
   # read and check every object
-  klamm backup verify --from /mnt/backup"
+  klamm backup verify --from /mnt/backup
+  # restore it into a temporary node, and compare
+  klamm backup drill --from /mnt/backup
+
+The location stores --retention, --interval, the choice of topics and
+--allow-torn-transactions. A later run without one of them follows the stored value."
 )]
 pub(crate) struct Backup {
     #[command(subcommand)]
     command: Option<inspect::Inspect>,
 
     /// A folder, or s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX
-    #[arg(long, value_name = "PLACE", required = true)]
+    #[arg(long, value_name = "LOCATION", required = true)]
     to: Option<String>,
 
     /// Make one restore point and end
     #[arg(long)]
     once: bool,
 
-    /// The time between restore points
-    #[arg(long, value_name = "DURATION", default_value = "1m", conflicts_with = "once")]
-    interval: String,
+    /// The time between restore points; with --once, until the next run [default: the location's, or 1m]
+    #[arg(long, value_name = "DURATION")]
+    interval: Option<String>,
 
-    /// Every time within this span stays restorable; or 'forever'
-    #[arg(long, value_name = "DURATION", default_value = "7d")]
-    retention: String,
+    /// Every time within this span stays restorable; or 'forever' [default: the location's, or 7d]
+    #[arg(long, value_name = "DURATION")]
+    retention: Option<String>,
 
     /// Only this topic, or ^PATTERN; may be given several times
     #[arg(long, value_name = "TOPIC")]
@@ -64,6 +71,18 @@ pub(crate) struct Backup {
     #[arg(long, value_name = "TOPIC")]
     exclude: Vec<String>,
 
+    /// All topics, in place of the selection that the location stores
+    #[arg(long, conflicts_with_all = ["topic", "exclude"])]
+    all_topics: bool,
+
+    /// Count a restore point as whole although a transaction may be half there, and never hold commits
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    allow_torn_transactions: Option<bool>,
+
+    /// Bytes per second to copy at most, as 50MB
+    #[arg(long, value_name = "BYTES", value_parser = rate)]
+    throttle: Option<i64>,
+
     /// Copy everything again, as after a check has found damage
     #[arg(long)]
     anew: bool,
@@ -71,6 +90,9 @@ pub(crate) struct Backup {
     /// Write nothing to the cluster; 'backup status' and the console then do not show this backup
     #[arg(long)]
     no_status: bool,
+
+    #[command(flatten)]
+    consent: Consent,
 
     #[command(flatten)]
     store: StoreOptions,
@@ -88,6 +110,10 @@ struct StoreOptions {
     /// A klamm.remote.* setting, with or without that prefix, such as endpoint=URL
     #[arg(long, value_name = "NAME=VALUE", value_parser = key_value)]
     store: Vec<(String, String)>,
+
+    /// A file with the key of an encrypted backup: 32 random bytes in Base64
+    #[arg(long, value_name = "FILE")]
+    key_file: Option<PathBuf>,
 }
 
 impl Backup {
@@ -96,11 +122,17 @@ impl Backup {
             return command.run().await;
         }
         let duration = |text: &str| parse_duration(text).map_err(|error| Failure::usage(error.to_string()));
-        let interval = Duration::from_millis(duration(&self.interval)?.max(1).unsigned_abs());
         let mut options = BackupOptions::default();
-        options.selection = selection(&self.topic, &self.exclude)?;
-        options.retention_ms =
-            (self.retention != "forever").then(|| duration(&self.retention)).transpose()?;
+        if self.all_topics || !self.topic.is_empty() || !self.exclude.is_empty() {
+            options.selection = Some(selection(&self.topic, &self.exclude)?);
+        }
+        options.retention = match self.retention.as_deref() {
+            Some("forever") => Some(Retention::Forever),
+            span => span.map(duration).transpose()?.map(Retention::Ms),
+        };
+        options.interval_ms = self.interval.as_deref().map(duration).transpose()?;
+        options.allows_torn_transactions = self.allow_torn_transactions;
+        options.throttle = self.throttle.map(i64::unsigned_abs);
         (options.is_anew, options.reports) = (self.anew, !self.no_status);
         let (to, admin) = (self.to.as_deref().unwrap_or_default(), self.connection.admin()?);
         if let Some(folder) = Place::folder_of(to) {
@@ -108,20 +140,30 @@ impl Backup {
             let _ = std::fs::DirBuilder::new().mode(0o700).create(folder);
         }
         let mut backup = klamm_backup::Backup::open(admin, self.store.open(to)?, options).await?;
+        let losses = backup.narrowing()?.join("\n");
+        if !losses.is_empty() {
+            match self.consent.asks() {
+                true => self.consent.confirm(|| losses)?,
+                false => note(&losses),
+            }
+        }
         if self.once {
             let round = backup.once(&progress()).await?;
-            round.unread.iter().chain(&round.point.lacks).for_each(|sentence| note(sentence));
+            sentences(&round).iter().for_each(|sentence| note(sentence));
             let mut output = Output::stdout();
             output.line(summary(&round))?;
             output.flush()?;
-            return match round.point.lacks.is_empty() {
-                true => Ok(()),
-                false => Err(Failure::new("the restore point is not whole")),
+            return match (round.point.lacks.is_empty(), round.problems.is_empty()) {
+                (false, _) => Err(Failure::new("the restore point is not whole")),
+                (true, false) => {
+                    Err(Failure::new("the restore point is whole, but an earlier gap is not accepted"))
+                }
+                (true, true) => Ok(()),
             };
         }
         let mut said = None;
         let mut done = |round: &Round| {
-            let sentences = [&round.unread[..], &round.point.lacks[..]].concat();
+            let sentences = sentences(round);
             if said.as_ref() == Some(&sentences) {
                 return tracing::info!("{}", summary(round));
             }
@@ -130,13 +172,30 @@ impl Backup {
         };
         tokio::select! {
             _ = signals::server_asked_to_stop() => Ok(()),
-            Err(error) = backup.run(interval, &mut done) => Err(error.into()),
+            Err(error) = backup.run(&mut done) => Err(error.into()),
         }
     }
 }
 
 impl StoreOptions {
-    fn open(&self, url: &str) -> Result<Place, Failure> {
+    /// Tells the running backup what a check has found. A user who may only read can still check.
+    async fn note_damage(&self, url: &str, objects: BTreeSet<String>, is_complete: bool) {
+        let has_damage = !objects.is_empty();
+        let noted = async {
+            Ok::<_, Failure>(klamm_backup::note_damage(self.open_existing(url)?, objects, is_complete).await?)
+        };
+        match noted.await {
+            Ok(()) if has_damage => {
+                note(
+                    "if the newest point needs what is damaged, the backup fails until `klamm backup --anew`",
+                );
+            }
+            Ok(()) => {}
+            Err(failure) => note(&format!("the backup's status will not show this result: {failure}")),
+        }
+    }
+
+    fn open(&self, url: &str) -> Result<Store, Failure> {
         const PREFIX: &str = "klamm.remote.";
         let whole = |name: &str| format!("{PREFIX}{}", name.strip_prefix(PREFIX).unwrap_or(name));
         let mut values: Vec<(String, String)> = Vec::new();
@@ -156,8 +215,24 @@ impl StoreOptions {
         }
         values.extend(self.store.iter().map(|(name, value)| (whole(name), value.clone())));
         let config = klamm_remote::settings(values).map_err(|error| Failure::usage(error.reason()))?;
-        Place::open(url, &config, &[]).map_err(|error| Failure::new(error.reason()))
+        let place = Place::open(url, &config, &[]).map_err(|error| Failure::new(error.reason()))?;
+        Ok(Store::new(place, self.key_file.as_deref().map(read_key).transpose()?))
     }
+
+    /// Opens a location to read from. A folder that is missing there is a mistake in its name, or is not mounted.
+    fn open_existing(&self, url: &str) -> Result<Store, Failure> {
+        match Place::folder_of(url).filter(|folder| folder.try_exists().is_ok_and(|exists| !exists)) {
+            Some(folder) => {
+                Err(Failure::new(format!("there is no folder {}; is its volume mounted?", folder.display())))
+            }
+            None => self.open(url),
+        }
+    }
+}
+
+fn read_key(path: &Path) -> Result<Key, Failure> {
+    let name = || path.display().to_string();
+    Key::parse(&klamm_config::text::read_file(path).context(name)?).context(name)
 }
 
 fn selection(included: &[String], excluded: &[String]) -> Result<Selection, Failure> {
@@ -167,6 +242,10 @@ fn selection(included: &[String], excluded: &[String]) -> Result<Selection, Fail
 fn progress() -> impl Fn(u64) {
     let line = std::cell::RefCell::new(ProgressLine::new(true));
     move |bytes| line.borrow_mut().show(|| format!("{} copied", shown_bytes(bytes)))
+}
+
+fn sentences(round: &Round) -> Vec<String> {
+    [&round.unread[..], &round.problems[..]].concat()
 }
 
 fn summary(round: &Round) -> String {

@@ -10,6 +10,7 @@ use crate::connection::Connection;
 use crate::count::counted;
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::registry::RegistryAddress;
 use crate::table::Table;
 use crate::units::shown_bytes;
 
@@ -25,7 +26,7 @@ Examples:
   klamm restore --from /mnt/backup --topic orders=old --at 2h --execute")]
 pub(crate) struct Restore {
     /// The folder or URL of a backup, or of the store of tiered storage
-    #[arg(long, value_name = "PLACE")]
+    #[arg(long, value_name = "LOCATION")]
     from: String,
 
     /// Carry the plan out; the same command continues an interrupted restore
@@ -68,6 +69,21 @@ pub(crate) struct Restore {
     #[arg(long)]
     only_topics: bool,
 
+    /// Bring back the users and ACLs that this cluster has deleted since the backup
+    #[arg(long, conflicts_with = "only_topics")]
+    old_rights: bool,
+
+    /// Neither compare nor import the ids of schemas
+    #[arg(long)]
+    no_schemas: bool,
+
+    /// Restore although a transaction may be committed in only some partitions
+    #[arg(long)]
+    allow_torn_transactions: bool,
+
+    #[command(flatten)]
+    registry: RegistryAddress,
+
     #[command(flatten)]
     store: StoreOptions,
 
@@ -77,7 +93,7 @@ pub(crate) struct Restore {
 
 impl Restore {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
-        let (options, place) = (self.options()?, self.store.open(&self.from)?);
+        let (options, place) = (self.options()?, self.store.open_existing(&self.from)?);
         let restore = klamm_backup::Restore::prepare(self.connection.admin()?, place, &options).await?;
         let (plan, mut output) = (restore.plan(), Output::stdout());
         show(plan, options.moment, &mut output)?;
@@ -121,11 +137,14 @@ impl Restore {
         options.replication_factor = self.replication_factor;
         (options.is_partial, options.skips_groups) = (self.partial, self.no_groups);
         options.is_only_topics = self.only_topics;
+        (options.revives_rights, options.skips_schemas) = (self.old_rights, self.no_schemas);
+        options.allows_torn_transactions = self.allow_torn_transactions;
+        options.registry = self.registry.is_named().then(|| self.registry.client()).transpose()?;
         Ok(options)
     }
 }
 
-fn show(plan: &Plan, moment: Moment, output: &mut Output) -> Result<(), Failure> {
+pub(super) fn show(plan: &Plan, moment: Moment, output: &mut Output) -> Result<(), Failure> {
     if let Some((number, ms)) = plan.point {
         output.line(format!("Restore point {number} of {}", format_time(ms)))?;
     }

@@ -1,32 +1,38 @@
 //! `klamm broker decommission`.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use clap::Args;
-use klamm_client::Admin;
-use klamm_operations::moves::{Moves, decommission};
-use klamm_operations::{Error, balance};
+use klamm_client::{Admin, AdminError, RequestError};
+use klamm_operations::Error;
+use klamm_operations::balance::drain::{self, Drain, Remainder};
+use klamm_operations::balance::maintenance;
+use klamm_operations::moves::decommission;
+use klamm_protocol::Uuid;
 
 use crate::connection::Connection;
 use crate::count::counted;
 use crate::failure::{Failure, note};
 use crate::output::Output;
-use crate::partition::moving;
 use crate::progress_line::ProgressLine;
 use crate::question::Consent;
+use crate::signals::asked_to_stop_or;
 
 /// Between two looks at whether the broker has stopped.
-const LOOK: Duration = Duration::from_millis(250);
+const LOOK: Duration = Duration::from_millis(500);
 
 const EXAMPLES: &str = "\
-Without --execute nothing is changed: it says what would be moved. With it the
-broker's replicas move to the others; then stop the broker's process, and as
-soon as it is gone it is unregistered. A command that was interrupted goes on
-where it was when it is run again.
+Without --execute nothing is changed: it says what would be moved, and what
+cannot be. With it the broker's replicas move to brokers that have room, in
+waves of about a minute. Stop the broker's process when the command says so; as
+soon as it is gone it is unregistered. Klamm makes the moves itself, also
+after the command has ended; run the command again to watch and to finish.
 
 Examples:
   klamm broker decommission 3
   klamm broker decommission 3 --execute --throttle 50000000
+  klamm broker decommission 3 --cancel
 
 A broker that is a controller as well keeps its vote: klamm quorum remove-voter
 takes it away.";
@@ -39,13 +45,17 @@ pub(crate) struct Decommission {
     #[arg(value_parser = clap::value_parser!(i32).range(0..))]
     id: i32,
 
-    /// Bytes per second that each broker may spend on the move
+    /// Bytes per second that each broker may spend on the move [default: the balancer's]
     #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1..))]
     throttle: Option<u64>,
 
     /// Do it
     #[arg(short = 'x', long)]
     execute: bool,
+
+    /// Keep the broker after all; replicas that have left it stay where they are
+    #[arg(long, conflicts_with = "throttle")]
+    cancel: bool,
 
     #[command(flatten)]
     consent: Consent,
@@ -56,90 +66,174 @@ pub(crate) struct Decommission {
 
 impl Decommission {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
-        let admin = self.connection.admin()?;
-        let mut output = Output::stdout();
-        let moves = self.moves(&admin).await?;
+        let (admin, id) = (self.connection.admin()?, self.id);
+        if self.cancel {
+            let was_draining = drain::end(&admin, id).await?;
+            let brokers = admin.describe_cluster(true).await.map(|cluster| cluster.brokers);
+            // Kafka before 4.0 does not list the brokers that are down.
+            if !was_draining && brokers.is_ok_and(|all| all.iter().all(|node| node.broker.id != id)) {
+                return Err(Error::NoSuchBroker(id).into());
+            }
+            return say(format!("broker {id} is not being decommissioned, and takes replicas"));
+        }
+        let remainder = Remainder::of(&admin, id).await?;
         if !self.execute {
-            output.line(if moves.is_empty() { self.empty_line() } else { self.plan_line(&moves) })?;
-            return output.flush();
+            return self.show_plan(&admin, remainder).await;
         }
-        let id = self.id;
-        self.consent.confirm(|| {
-            format!(
-                "Broker {id} gives up {}, and is then unregistered.",
-                counted(moves.len() as u64, "partition")
-            )
-        })?;
-        self.exclude(&admin, true).await;
-        self.empty(&admin, self.throttle, &mut output).await?;
-        output.line(self.empty_line())?;
-        output.flush()?;
-        self.unregister(&admin, &mut output).await?;
-        self.exclude(&admin, false).await;
-        Ok(())
-    }
-
-    /// Topics that are created during the moves may land on the broker, so it plans again after them.
-    async fn empty(&self, admin: &Admin, throttle: Option<u64>, output: &mut Output) -> Result<(), Failure> {
-        loop {
-            let moves = self.moves(admin).await?;
-            if moves.is_empty() {
-                return Ok(());
-            }
-            output.line(self.plan_line(&moves))?;
-            output.flush()?;
-            moving::carry_out(admin, &moves, throttle).await?;
+        // The replicas of a dead broker are worth moving even if some cannot be.
+        if !remainder.obstacles.is_empty() && decommission::is_serving(&admin, id).await? {
+            return Err(self.failure(Error::Obstacles(remainder.obstacles)));
+        }
+        let partitions = counted(remainder.partitions as u64, "partition");
+        self.consent.confirm(|| format!("Broker {id} gives up {partitions}, and is then unregistered."))?;
+        let is_stopped = AtomicBool::new(false);
+        // A second signal is for a cluster that does not answer.
+        let signals = async {
+            asked_to_stop_or(None).await;
+            is_stopped.store(true, Ordering::Relaxed);
+            asked_to_stop_or(None).await;
+        };
+        tokio::select! {
+            result = self.carry_out(&admin, &is_stopped) => result,
+            () = signals => Err(self.failure(Error::BalanceStopped)),
         }
     }
 
-    /// The balancer would fill the empty broker again. A user who may not change settings can still go on.
-    async fn exclude(&self, admin: &Admin, is_excluded: bool) {
-        if let Err(error) = balance::set_excluded(admin, self.id, is_excluded).await {
-            note(&format!("cannot change whether the balancer leaves broker {} out: {error}", self.id));
+    async fn show_plan(&self, admin: &Admin, remainder: Remainder) -> Result<(), Failure> {
+        let (id, partitions) = (self.id, counted(remainder.partitions as u64, "partition"));
+        if !remainder.obstacles.is_empty() {
+            return Err(self.failure(Error::Obstacles(remainder.obstacles)));
         }
-    }
-
-    fn empty_line(&self) -> String {
-        format!("broker {} holds nothing", self.id)
-    }
-
-    fn plan_line(&self, moves: &Moves) -> String {
-        let (id, count) = (self.id, moves.len());
-        let partitions = if count == 1 { "1 partition".to_owned() } else { format!("{count} partitions") };
-        match self.execute {
-            true => format!("moving {partitions} away from broker {id}"),
-            false => {
-                format!(
-                    "would move {partitions} away from broker {id}.\nNothing was changed; add --execute to do it."
-                )
-            }
-        }
-    }
-
-    async fn moves(&self, admin: &Admin) -> Result<Moves, Failure> {
-        decommission::remaining(admin, self.id).await.map_err(|error| match error {
-            Error::TooFewBrokers(_) => Failure::new(format!(
-                "{error}; add a broker, or lower its replicas with klamm partition reassign"
-            )),
-            error => error.into(),
+        self.quorum_objection(admin).await.inspect(|objection| note(objection));
+        say(match remainder.partitions {
+            0 => format!("broker {id} holds nothing"),
+            _ => format!(
+                "would move {partitions} away from broker {id}.\nNothing was changed; add --execute to do it."
+            ),
         })
     }
 
-    async fn unregister(&self, admin: &Admin, output: &mut Output) -> Result<(), Failure> {
-        if decommission::is_serving(admin, self.id).await? {
-            output.line(format!("stop the process of broker {} now; waiting for it to be gone", self.id))?;
-            output.flush()?;
+    async fn carry_out(&self, admin: &Admin, is_stopped: &AtomicBool) -> Result<(), Failure> {
+        let (id, mut drain) = (self.id, Drain::new(admin, self.id, self.throttle, is_stopped));
+        // A user who may not change settings can still go on.
+        if let Err(error) = drain.announce().await {
+            note(&format!("cannot keep the balancer and other drains from using broker {id}: {error}"));
         }
-        let mut line = ProgressLine::new(true);
-        while decommission::is_serving(admin, self.id).await? {
-            line.show(|| format!("broker {} still runs", self.id));
+        loop {
+            self.empty(&mut drain).await?;
+            say(format!("broker {id} holds nothing"))?;
+            if self.has_stopped_empty(admin, &drain, is_stopped).await? {
+                break;
+            }
+            say(format!(
+                "broker {id} has got replicas again, such as those of a new topic; leave it running"
+            ))?;
+        }
+        decommission::unregister(admin, id).await?;
+        if let Err(error) = drain::end(admin, id).await {
+            note(&format!("broker {id} still counts as draining: {error}"));
+        }
+        // The next broker with this id must not begin in maintenance.
+        if let Err(error) = maintenance::end(admin, id).await {
+            note(&format!("cannot tell whether broker {id} still counts as in maintenance: {error}"));
+        }
+        say(format!("broker {id} is unregistered"))
+    }
+
+    async fn empty(&self, drain: &mut Drain<'_>) -> Result<(), Failure> {
+        let (id, mut line, mut waits) = (self.id, ProgressLine::new(true), None);
+        let mut watcher = |remainder: &Remainder| {
+            let partitions = counted(remainder.partitions as u64, "partition");
+            if waits.is_none() {
+                // A closed output ends the command at its next line, and not in the middle of a wave.
+                let _ = say(format!("moving {partitions} away from broker {id}"));
+            }
+            // At a terminal the line of progress shows the same.
+            if !line.is_shown() && waits.as_ref() != Some(&remainder.waits) {
+                remainder.waits.iter().for_each(|wait| note(&format!("waiting: {wait}")));
+            }
+            let reasons: String = remainder.waits.iter().map(|wait| format!("; {wait}")).collect();
+            line.show(|| format!("{partitions} left, {:.1} MB{reasons}", remainder.bytes as f64 / 1e6));
+            waits = Some(remainder.waits.clone());
+        };
+        drain.empty(&mut watcher).await.map_err(|error| self.failure(error))
+    }
+
+    /// Says whether the broker may be stopped, whenever that changes. Returns once it has stopped or has got a
+    /// replica, and which of the two.
+    async fn has_stopped_empty(
+        &self,
+        admin: &Admin,
+        drain: &Drain<'_>,
+        is_stopped: &AtomicBool,
+    ) -> Result<bool, Failure> {
+        let (id, mut said) = (self.id, String::new());
+        while !is_stopped.load(Ordering::Relaxed) {
+            // A broker that has stopped gets no replica, so the replicas are read second.
+            let is_serving = decommission::is_serving(admin, id).await?;
+            let topics = admin.list_topics(true).await?;
+            let holds_any = topics
+                .iter()
+                .flat_map(|topic| &topic.partitions)
+                .any(|partition| partition.replicas.contains(&id));
+            match drain.check_wanted().await {
+                // The question may have gone to the broker that is stopping.
+                Err(Error::Admin(_)) if is_serving => {}
+                wanted => wanted.map_err(|error| self.failure(error))?,
+            }
+            if holds_any || !is_serving {
+                return Ok(!holds_any);
+            }
+            let verdict = self.quorum_objection(admin).await;
+            let verdict = verdict
+                .unwrap_or_else(|| format!("stop the process of broker {id} now; waiting for it to be gone"));
+            if verdict != said {
+                say(verdict.clone())?;
+                said = verdict;
+            }
             tokio::time::sleep(LOOK).await;
         }
-        drop(line);
-        // It may have got a replica while it waited for its stop. A broker that is down takes no throttle.
-        self.empty(admin, None, output).await?;
-        decommission::unregister(admin, self.id).await?;
-        output.line(format!("broker {} is unregistered", self.id))?;
-        output.flush()
+        Err(self.failure(Error::BalanceStopped))
     }
+
+    /// Returns why the broker's process must not end yet, with what to do.
+    async fn quorum_objection(&self, admin: &Admin) -> Option<String> {
+        let id = self.id;
+        match admin.describe_quorum().await {
+            Ok(quorum) => drain::needed_by_quorum(&quorum, id).map(|reason| {
+                let first = if quorum.voters.len() == 1 { "add another voter" } else { "let all voters catch up" };
+                // The voters of a static quorum have no directory ids, and none of them can be removed.
+                let removal = match quorum.voters.iter().any(|voter| voter.directory_id != Uuid::ZERO) {
+                    true => format!("{first} and run klamm quorum remove-voter {id}, or "),
+                    false => String::new(),
+                };
+                format!(
+                    "{reason}, so the cluster would have no controller without it. Leave it running: {removal}restart \
+                     it with process.roles=controller, and only the controller's entry in listeners and \
+                     advertised.listeners"
+                )
+            }),
+            // A cluster on ZooKeeper has no quorum of its own.
+            Err(AdminError::Request(RequestError::Unsupported { .. })) => None,
+            Err(error) => Some(format!("cannot tell whether the metadata quorum needs node {id}: {error}")),
+        }
+    }
+
+    fn failure(&self, error: Error) -> Failure {
+        let id = self.id;
+        match error {
+            Error::Obstacles(_) => Failure::new(format!("broker {id} cannot be emptied: {error}")),
+            Error::BalanceStopped => Failure::new(format!(
+                "stopped; broker {id} still counts as draining, and Klamm 0.2.0 or later goes on emptying it. Run \
+                 the command again to finish, or with --cancel to keep the broker"
+            )),
+            error => error.into(),
+        }
+    }
+}
+
+fn say(line: String) -> Result<(), Failure> {
+    let mut output = Output::stdout();
+    output.line(line)?;
+    output.flush()
 }

@@ -20,7 +20,8 @@ Examples:
   klamm cluster events --since 15m --warnings
   klamm cluster events --kind rebalance --subject billing";
 
-const KINDS: [&str; 7] = ["broker", "controller", "election", "isr", "rebalance", "reload", "condition"];
+const KINDS: [&str; 8] =
+    ["broker", "controller", "election", "isr", "rebalance", "reload", "condition", "balancer"];
 
 /// Show fencings, elections, changes of ISRs, rebalances, reloads and sick nodes, each with its reason
 #[derive(Args, Debug)]

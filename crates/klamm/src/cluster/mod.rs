@@ -1,6 +1,7 @@
 //! `klamm cluster`: the cluster as a whole.
 
 mod balance;
+mod balancer;
 mod describe;
 mod dev;
 mod events;
@@ -21,6 +22,7 @@ pub(crate) enum ClusterCommand {
     Describe(describe::Describe),
     Health(health::Health),
     Balance(balance::Balance),
+    Balancer(balancer::Balancer),
     Restart(restart::Restart),
     Events(events::Events),
     Dev(dev::Dev),
@@ -32,6 +34,7 @@ impl ClusterCommand {
             Self::Describe(command) => block_on(noting_delay(command.run())),
             Self::Health(command) => block_on(noting_delay(command.run())),
             Self::Balance(command) => block_on(command.run()),
+            Self::Balancer(command) => block_on(noting_delay(command.run())),
             Self::Restart(command) => block_on(command.run()),
             Self::Events(command) => block_on(noting_delay(command.run())),
             Self::Dev(command) => command.run(verbose),

@@ -91,6 +91,15 @@ impl Restart {
         nodes: &[Node],
     ) -> Result<(), Failure> {
         let ids: Vec<_> = nodes.iter().map(|node| node.id).collect();
+        // The restart begins only when all voters keep up, so only their number counts.
+        let voters = picture.quorum.voters.len();
+        if voters < 3 && nodes.iter().any(|node| node.is_voter) {
+            say(&format!(
+                "the metadata quorum has {}, so the cluster has no controller while one restarts: no leader is \
+                 elected, and brokers send their clients away if that lasts",
+                counted(voters as u64, "voter")
+            ))?;
+        }
         let tight = restart::interrupted(admin, picture, &ids).await?;
         let Some(first) = tight.first() else { return Ok(()) };
         let warning = format!(

@@ -37,7 +37,7 @@ Examples:
   # in a container whose ports are published
   klamm dev --host 0.0.0.0 --data /var/lib/kafka/data
 
-Nothing asks for a login. Ctrl-C stops all four, and the same command goes on
+Nothing asks for a login. Ctrl-C stops all of them, and the same command goes on
 with the same data.";
 
 const LOOPBACK: &str = "127.0.0.1";
@@ -56,7 +56,7 @@ pub(crate) struct Dev {
     #[arg(short, long, value_name = "DIR", default_value = DEFAULT_DATA_DIR)]
     data: PathBuf,
 
-    /// The address that all four listen on
+    /// The address that all parts listen on
     #[arg(long, value_name = "ADDRESS", default_value = LOOPBACK)]
     host: String,
 

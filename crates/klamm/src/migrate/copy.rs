@@ -41,6 +41,7 @@ impl Migrate {
                 "the move is finished already; `klamm migrate compare` compares both sides",
             ));
         }
+        both.refuse_outdated_copies().await?;
         output.line("The topics are copied with their settings, offsets and groups. Beside them the new cluster gets:")?;
         plan.changes
             .iter()
@@ -58,6 +59,7 @@ impl Migrate {
                 format!("In the new cluster, this cannot be taken back:{}", listed(&plan.irreversible))
             })?;
         }
+        let continues = !both.mirror.roles().await?.is_empty();
         // The ACLs guard the copies from their first record on.
         both.copy_definitions(false, &plan.changes).await?;
         tokio::select! {
@@ -66,15 +68,17 @@ impl Migrate {
                 true => Err(Failure::new("stopped before the copies had caught up; the same command continues")),
                 false => output.line("Stopped; the same command continues."),
             },
-            outcome = self.watch(&both, output) => outcome,
+            outcome = self.watch(&both, continues, output) => outcome,
             never = both.mirror.run() => match never {},
             never = follow_definitions(&both) => match never {},
         }
     }
 
     /// Shows the progress until the move is finished, or with `--once` until it has caught up.
-    async fn watch(&self, both: &Move, output: &mut Output) -> Result<(), Failure> {
+    async fn watch(&self, both: &Move, continues: bool, output: &mut Output) -> Result<(), Failure> {
         let (mut line, mut was_close) = (ProgressLine::new(true), false);
+        // An earlier run may have left copies that have missed deletions since. That shows once they have caught up.
+        let mut may_be_stale = continues;
         let (mut well_at, mut told) = (Instant::now(), Vec::new());
         loop {
             sleep(if was_close { LOOK * 3 } else { LOOK }).await;
@@ -104,6 +108,13 @@ impl Migrate {
             });
             if !was_close && problems.is_empty() && is_close(&report) {
                 line.clear();
+                if std::mem::take(&mut may_be_stale) {
+                    let stale = both.mirror.stale_topics().await?;
+                    if !stale.is_empty() {
+                        both.copy_again(&stale, PROBLEM_PATIENCE).await?;
+                        continue;
+                    }
+                }
                 output.line(format!(
                     "The copies have caught up{}. {NEXT}",
                     if self.once { "" } else { ", and are kept so" }

@@ -1,11 +1,15 @@
-//! The end of a move: the switch to the new cluster, and the comparison of both sides.
+//! The end of a move: the comparison of both sides, and the switch to the new cluster.
+//!
+//! The comparison comes between the fence and the promotion. Neither side changes then, and a difference can still be
+//! answered with `klamm migrate cancel`.
 
 use std::time::Duration;
 
 use clap::Args;
-use klamm_exact::Promotion;
+use klamm_exact::{AHEAD, MirrorRole, Promotion};
 use klamm_operations::definitions::Change;
 use klamm_operations::doctor::Report;
+use klamm_operations::migration::Inventory;
 use serde_json::json;
 
 use super::check::refuse_if_forbidden;
@@ -20,11 +24,14 @@ use crate::progress_line::ProgressLine;
 use crate::question::{Consent, listed};
 use crate::units::shown_bytes;
 
+const GIVING_UP_ADVICE: &str =
+    "run the command again to continue; `klamm migrate cancel` lets the old cluster take writes again";
+
 /// How often definitions are read again, because a broker may show a change a moment late.
 const LOOKS: u32 = 4;
 const LOOK: Duration = Duration::from_millis(500);
 
-/// Switch over: stop the writes to the old cluster, copy the rest, open the new one, and compare both
+/// Switch over: stop the writes to the old cluster, copy the rest, compare both, and open the new one
 #[derive(Args, Debug)]
 pub(super) struct Finish {
     /// Go on although groups have members in the old cluster; they read again what they commit from now on
@@ -63,59 +70,101 @@ impl Finish {
         let (old, new) = both.inventories().await?;
         let plan = both.plan(&old, &new, true).await?;
         refuse_if_forbidden(&old.check(Some(&new)), &plan.obstacles)?;
-        let mut problems = Vec::new();
-        if !is_finished(&both).await? {
-            if both.mirror.roles().await?.is_empty() && old.moved_topics().next().is_some() {
+        let roles = both.mirror.roles().await?;
+        if is_finished(&both).await? {
+            // The new cluster is in use, and what it lacks may have been deleted there on purpose.
+            self.compare.compare(&both, false, Vec::new(), output).await?;
+        } else if roles.iter().any(|role| !matches!(role, MirrorRole::Copy | MirrorRole::Truncating)) {
+            // An earlier run was interrupted after its comparison, and there is no way back any more.
+            self.promote(&both).await?;
+            self.compare.compare(&both, true, Vec::new(), output).await?;
+        } else {
+            if roles.is_empty() && old.moved_topics().next().is_some() {
                 return Err(Failure::new("nothing is copied yet; run `klamm migrate --execute` first"));
             }
-            let active = old.active_groups();
-            if !active.is_empty() && !self.ignore_members {
-                return Err(Failure::new(format!(
-                    "these groups have members; stop them first, or add --ignore-members:{}",
-                    listed(active)
-                )));
-            }
-            self.consent.confirm(|| {
-                let (topics, users) = (counted(old.moved_topics().count() as u64, "topic"), old.users_to_create(Some(&new)).0);
-                let locked = if users.is_empty() { String::new() } else { format!(" These users cannot log in there yet:{}", listed(users)) };
-                format!("The old cluster stops taking writes to {topics}, and the new one takes them instead.{locked}")
-            })?;
+            both.refuse_outdated_copies().await?;
+            self.ask(&old, &new)?;
             both.copy_definitions(false, &[]).await?;
-            problems = self.promote(&both).await?;
-        } else if !plan.changes.is_empty() {
-            self.consent.confirm(|| {
-                format!("The new cluster is in use, and gets these of the old one:{}", listed(&plan.changes))
-            })?;
+            let problems = self.seal(&both).await.map_err(|error| gave_up(&error))?;
+            self.compare.compare(&both, true, problems, output).await.map_err(|failure| gave_up(&failure))?;
+            output.flush()?;
+            self.promote(&both).await?;
         }
-        // Producers register schemas until they are fenced.
-        both.copy_definitions(true, &[]).await?;
-        note(
-            "the new cluster takes the writes; start the clients with its address while both sides are compared",
-        );
-        self.compare.compare(&both, problems, output).await
+        note("the new cluster takes the writes; start the clients with its address");
+        Ok(())
     }
 
-    async fn promote(&self, both: &Move) -> Result<Vec<String>, Failure> {
-        let promotion =
-            Promotion { force: false, reverse: false, timeout: Duration::from_secs(self.timeout.into()) };
-        let advice = "run the command again to continue; `klamm migrate cancel` lets the old cluster take writes again";
-        let report = both
-            .mirror
-            .promote(promotion)
-            .await
-            .map_err(|error| Failure::new(format!("the switch gave up: {error}\n{advice}")))?;
-        Ok(report.status.problems)
+    fn ask(&self, old: &Inventory, new: &Inventory) -> Result<(), Failure> {
+        let active = old.active_groups();
+        if !active.is_empty() && !self.ignore_members {
+            return Err(Failure::new(format!(
+                "these groups have members; stop them first, or add --ignore-members:{}",
+                listed(active)
+            )));
+        }
+        self.consent.confirm(|| {
+            let topics = counted(old.moved_topics().count() as u64, "topic");
+            let users = old.users_to_create(Some(new)).0;
+            let locked = match users.is_empty() {
+                true => String::new(),
+                false => format!(" These users cannot log in there yet:{}", listed(users)),
+            };
+            format!(
+                "The old cluster stops taking writes to {topics}, and the new one takes them instead.{locked}"
+            )
+        })
     }
+
+    fn timeout(&self) -> Duration {
+        Duration::from_secs(self.timeout.into())
+    }
+
+    /// Stops the writes to the old cluster and copies the rest. Returns the problems.
+    async fn seal(&self, both: &Move) -> Result<Vec<String>, klamm_exact::Error> {
+        let problems = both.mirror.seal(self.timeout()).await?;
+        let stale = both.mirror.stale_topics().await?;
+        if stale.is_empty() {
+            return Ok(problems);
+        }
+        // A fenced topic gets no new copy.
+        both.mirror.cancel_promotion().await?;
+        both.copy_again(&stale, self.timeout()).await?;
+        both.mirror.seal(self.timeout()).await
+    }
+
+    async fn promote(&self, both: &Move) -> Result<(), Failure> {
+        let promotion = Promotion { force: false, reverse: false, timeout: self.timeout() };
+        let mut problems =
+            both.mirror.promote(promotion).await.map_err(|error| gave_up(&error))?.status.problems;
+        // Such a group has read on in the new cluster, and the comparison has named it.
+        problems.retain(|problem| !problem.contains(AHEAD));
+        match problems.is_empty() {
+            true => Ok(()),
+            false => Err(Failure::new(format!(
+                "the new cluster takes the writes, but leave the clients stopped until this is put right and the \
+                 command succeeds:{}",
+                listed(problems)
+            ))),
+        }
+    }
+}
+
+fn gave_up(reason: &dyn std::fmt::Display) -> Failure {
+    Failure::new(format!(
+        "the switch gave up: {reason}
+{GIVING_UP_ADVICE}"
+    ))
 }
 
 impl Compare {
     pub(super) async fn run(&self, output: &mut Output) -> Result<(), Failure> {
-        self.compare(&self.clusters.both(None)?, Vec::new(), output).await
+        self.compare(&self.clusters.both(None)?, false, Vec::new(), output).await
     }
 
     async fn compare(
         &self,
         both: &Move,
+        is_switching: bool,
         mut differences: Vec<String>,
         output: &mut Output,
     ) -> Result<(), Failure> {
@@ -123,6 +172,10 @@ impl Compare {
         let mut progress = |done, total| line.show(|| format!("compared {done} of {total} partitions"));
         let records = both.mirror.compare(self.last, &mut progress).await?;
         line.clear();
+        if is_switching {
+            // Producers register schemas until they are fenced, and quotas would have slowed the comparison.
+            both.copy_definitions(true, &[]).await?;
+        }
         let (old, new) = both.inventories().await?;
         let mut plan = both.plan(&old, &new, true).await?;
         for _ in 0..LOOKS {
@@ -154,6 +207,7 @@ impl Compare {
                 "cleaned_batches": records.cleaned_batches,
                 "groups": records.groups,
                 "advanced_groups": records.advanced_groups,
+                "groups_only_in_new": records.own_groups,
                 "differences": differences,
                 "unchecked": old.uncompared(),
                 "acls_only_in_new": own,
@@ -186,6 +240,7 @@ impl Compare {
             }
             for (heading, items) in [
                 ("Groups that have read on in the new cluster", &records.advanced_groups),
+                ("Groups that only the new cluster has", &records.own_groups),
                 ("ACLs that only the new cluster has", &own),
                 ("Differences", &differences),
             ] {

@@ -10,6 +10,7 @@ mod sides;
 use clap::{Args, Subcommand};
 
 use self::sides::Clusters;
+use crate::arguments::rate;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::question::Consent;
@@ -21,7 +22,7 @@ Examples:
   # the plan; then copy, while the clients go on with Kafka
   klamm migrate --from kafka:9092 --to klamm:9092
   klamm migrate --from kafka:9092 --to klamm:9092 --execute
-  # with the clients stopped: switch over, and compare both sides
+  # with the clients stopped: compare both sides, and switch over
   klamm migrate finish --from kafka:9092 --to klamm:9092";
 
 /// Move from Apache Kafka: topics with their offsets, groups, ACLs, quotas and schemas
@@ -72,9 +73,4 @@ impl Migrate {
         };
         outcome.and(output.flush())
     }
-}
-
-fn rate(text: &str) -> Result<i64, &'static str> {
-    let bytes = text.parse().ok().or_else(|| crate::units::parse_bytes(text));
-    bytes.filter(|bytes| *bytes > 0).ok_or("expected a number of bytes above 0, as 50MB")
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use clap::Args;
 use klamm_client::{Admin, AdminConfig};
@@ -10,15 +11,18 @@ use klamm_config::pattern::Pattern;
 use klamm_exact::{Bandwidth, Environment, Filter, Flow, Mirror, Settings};
 use klamm_operations::definitions::{Change, Cluster, Options, Plan};
 use klamm_operations::migration::{Inventory, SCHEMAS_TOPIC, SOURCE_ALIAS};
+use tokio::time::{Instant, sleep};
 
 use crate::connection::Connection;
 use crate::failure::{Context, Failure, note};
 use crate::printable::printable;
+use crate::question::listed;
 use crate::registry::RegistryAddress;
 
 /// The aliases of the clusters, which the copies' roles and the mirror's messages name.
 const OLD: &str = SOURCE_ALIAS;
 const NEW: &str = "new";
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Clusters")]
@@ -59,6 +63,7 @@ pub(super) struct Clusters {
 /// One cluster with its clients.
 pub(super) struct Side {
     alias: &'static str,
+    servers: String,
     connection: Connection,
     admin: Admin,
     registry: Option<klamm_registry::Client>,
@@ -134,7 +139,7 @@ impl Side {
         let connection =
             Connection::patient(Some(servers.to_owned()), config.clone(), Vec::new()).impatient();
         let registry = RegistryAddress::named(registry.clone(), registry_config.clone())?;
-        Ok(Self { alias, admin: connection.admin()?, connection, registry })
+        Ok(Self { alias, servers: servers.to_owned(), admin: connection.admin()?, connection, registry })
     }
 
     fn client_config(&self) -> Result<AdminConfig, Failure> {
@@ -170,6 +175,47 @@ impl Move {
         Plan::make(self.new.cluster(), &want, &Options::default())
             .await
             .context(|| "the new cluster".to_owned())
+    }
+
+    /// Fails if the new cluster has the copy of a topic that was deleted. That copy may be the last one, so a person
+    /// deletes it.
+    pub(super) async fn refuse_outdated_copies(&self) -> Result<(), Failure> {
+        let outdated = self.mirror.outdated_copies().await?;
+        match outdated.is_empty() {
+            true => Ok(()),
+            false => Err(Failure::new(format!(
+                "these topics were deleted in the old cluster after they were copied. Delete their copies in the new \
+                 cluster, and run the command again; a topic that was created again is then copied:{}",
+                listed(
+                    outdated
+                        .iter()
+                        .map(|name| format!("klamm topic delete -b {} -- {name}", self.new.servers))
+                )
+            ))),
+        }
+    }
+
+    /// Deletes copies that have missed deletions, so that the mirror makes them again.
+    pub(super) async fn copy_again(
+        &self,
+        stale: &BTreeSet<String>,
+        patience: Duration,
+    ) -> Result<(), klamm_exact::Error> {
+        note(&format!(
+            "these topics are copied again, because their copies have missed deletions:{}",
+            listed(stale)
+        ));
+        let began = Instant::now();
+        // A broker may still show a fence that was lifted a moment ago.
+        for name in stale {
+            while let Err(error) = self.mirror.copy_again(name).await {
+                if began.elapsed() > patience {
+                    return Err(error);
+                }
+                sleep(RETRY_PAUSE).await;
+            }
+        }
+        Ok(())
     }
 
     /// Gives the new cluster the definitions that the old one has now. Each change that is not among those

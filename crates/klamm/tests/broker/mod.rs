@@ -3,6 +3,7 @@
 mod access;
 mod connect;
 mod container;
+mod decommission;
 mod dev;
 mod embedded;
 mod features;

@@ -63,4 +63,13 @@ pub(super) const TRAFFIC_WATCH_MIN: Duration = Duration::from_secs(10 * 60);
 /// A partition that a user has moved is not evened out for this long.
 pub(super) const PLACED_BY_HAND_TIME: Duration = Duration::from_secs(24 * 60 * 60);
 
+/// A drain without a throttle sizes its waves as if it had this one.
+pub(super) const DRAIN_THROTTLE: u64 = 200 << 20;
+/// A drain fails when it could move nothing for this long, and has nothing to wait for.
+pub(super) const DRAIN_OBSTACLE_TIME: Duration = Duration::from_secs(5);
+/// Between two looks at a drain, for the cluster's balancer and for a command that watches it.
+pub(super) const DRAIN_LOOK: Duration = Duration::from_secs(2);
+/// How long a broker may take to show a drain or a maintenance that the controller has stored.
+pub(super) const MODE_SHOWN_WITHIN: Duration = Duration::from_secs(30);
+
 const MIB: f64 = 1024.0 * 1024.0;

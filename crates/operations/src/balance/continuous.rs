@@ -1,6 +1,7 @@
 //! The continuous mode: looks at the cluster again and again, plans, and carries the plans out.
 //!
-//! Every broker runs [`run`], and one of them is in charge. It remembers only what makes it more careful, so a
+//! Every broker runs [`run`], and one of them is in charge. That one drains brokers in any case, and does all else
+//! only with `klamm.balance.enable`. It remembers only what makes it more careful, so a
 //! successor begins by finishing the open wave and then waits as long as a new balancer would.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,12 +11,13 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use klamm_client::{Admin, TopicPartition};
 use klamm_config::BrokerConfig;
+use klamm_metadata::broker_modes::{self, Listed};
 use tokio::time::{Instant, sleep};
 
-use super::bounds::{LOOK, PLACED_BY_HAND_TIME, TRAFFIC_WATCH_MIN};
+use super::bounds::{DRAIN_LOOK, LOOK, PLACED_BY_HAND_TIME, TRAFFIC_WATCH_MIN};
 use super::execution::{Order, Overseer, carry_out, finish_leftovers};
 use super::traffic::Meter;
-use super::{Options, Picture, Plan, State};
+use super::{Options, Picture, Plan, Reason, State, Step, Work, drain};
 use crate::Error;
 
 /// The broker that a balancer runs beside.
@@ -30,6 +32,8 @@ pub trait Host: Send + Sync {
     fn connect(&self) -> Result<Admin, String>;
     /// Logs a sentence.
     fn report(&self, is_warning: bool, text: &str);
+    /// Shows what the balancer is doing, at its start and whenever that changes.
+    fn publish(&self, _work: &Work) {}
 }
 
 /// Balances whenever the settings ask for it and the host is in charge. Ends when the host has stopped.
@@ -37,37 +41,59 @@ pub trait Host: Send + Sync {
 pub fn run(host: &dyn Host) -> BoxFuture<'_, ()> {
     Box::pin(async move {
         let (mut memory, mut admin, mut looked_at) = (Memory::default(), None, None::<Instant>);
-        let mut last_failure = String::new();
+        let (mut work, mut known_drains) = (Work::default(), Listed::new());
+        host.publish(&work);
         while let Some(config) = host.config() {
-            let has_work = config.klamm_balance_enable || !config.klamm_balance_in_flight.is_empty();
+            // A person waits for a new drain, so it does not wait for the interval.
+            if std::mem::replace(&mut known_drains, drains(&config)) != known_drains {
+                looked_at = None;
+            }
+            let interval = millis(config.klamm_balance_interval_ms);
+            let interval = if known_drains.is_empty() { interval } else { interval.min(DRAIN_LOOK) };
+            let has_work = is_wanted(&config) || !config.klamm_balance_in_flight.is_empty();
             if !has_work || !host.is_in_charge() {
+                if admin.is_some() || !work.failure.is_empty() {
+                    work = Work { steps_total: work.steps_total, ..Work::default() };
+                    host.publish(&work);
+                }
                 (memory, admin, looked_at) = (Memory::default(), None, None);
-            } else if looked_at.is_none_or(|at| at.elapsed() >= millis(config.klamm_balance_interval_ms)) {
+            } else if looked_at.is_none_or(|at| at.elapsed() >= interval) {
                 // The client of a round that fails is dropped, so that the next one has the newest credentials.
                 let failure = match admin.take().map_or_else(|| host.connect(), Ok) {
-                    Ok(client) => match round(host, &client, &mut memory).await {
+                    Ok(client) => match round(host, &client, &mut memory, &mut work).await {
                         Ok(()) | Err(Error::BalanceStopped) => admin.replace(client).and(None),
                         Err(error) => Some(error.to_string()),
                     },
                     Err(reason) => Some(reason),
                 };
-                if let Some(reason) = failure.as_ref().filter(|reason| **reason != last_failure) {
+                if let Some(reason) = failure.as_ref().filter(|reason| **reason != work.failure) {
                     host.report(true, &format!("the balancer will try again: {reason}"));
                 }
-                (last_failure, looked_at) = (failure.unwrap_or_default(), Some(Instant::now()));
+                (work.plan, work.steps_left, work.bytes_left) = Default::default();
+                (work.failure, looked_at) = (failure.unwrap_or_default(), Some(Instant::now()));
+                host.publish(&work);
             }
-            sleep(LOOK.min(millis(config.klamm_balance_interval_ms))).await;
+            sleep(LOOK.min(interval)).await;
         }
     })
 }
 
-async fn round(host: &dyn Host, admin: &Admin, memory: &mut Memory) -> Result<(), Error> {
-    let overseer = &mut OnHost(host);
+async fn round(host: &dyn Host, admin: &Admin, memory: &mut Memory, work: &mut Work) -> Result<(), Error> {
+    let Some(config) = host.config() else { return Ok(()) };
+    // Beside a drain that has nothing left to move, a person may balance, and those waves are not leftovers.
+    let only_drains = !config.klamm_balance_enable && config.klamm_balance_in_flight.is_empty();
+    if only_drains && drain::first_holder(admin, &drains(&config)).await?.is_none() {
+        work.notes.clear();
+        return Ok(());
+    }
+    let overseer = &mut OnHost { host, work, planned_drains: drains(&config) };
     finish_leftovers(admin, overseer).await?;
     let mut picture = Picture::take(admin).await?;
+    memory.meter.watch(admin, &mut picture, TRAFFIC_WATCH_MIN).await;
     // The settings are read last, so that they exclude each broker whose decommission the picture shows.
-    let Some(config) = host.config().filter(|config| config.klamm_balance_enable) else { return Ok(()) };
-    let options = memory.options(&mut picture, &config);
+    let Some(config) = host.config().filter(|config| is_wanted(config)) else { return Ok(()) };
+    overseer.planned_drains = drains(&config);
+    let options = memory.options(&picture, &config);
     let mut plan = Plan::of(&picture, &options);
     let held = options.placed_by_hand.len();
     plan.notes
@@ -76,9 +102,13 @@ async fn round(host: &dyn Host, admin: &Admin, memory: &mut Memory) -> Result<()
         .lasting_notes(&plan)
         .iter()
         .for_each(|note| host.report(true, &format!("the balancer finds that {note}")));
+    overseer.work.notes.clone_from(&plan.notes);
     if plan.steps.is_empty() {
         return Ok(());
     }
+    overseer.work.plan = plan.summary();
+    (overseer.work.steps_left, overseer.work.bytes_left) = (plan.steps.len() as u64, plan.copied_bytes());
+    host.publish(overseer.work);
     let reasons: BTreeSet<_> = plan.steps.iter().map(|step| step.reason).collect();
     let reasons: Vec<_> = reasons.iter().map(ToString::to_string).collect();
     host.report(
@@ -109,9 +139,8 @@ pub(super) struct Memory {
 }
 
 impl Memory {
-    fn options(&mut self, picture: &mut Picture, config: &BrokerConfig) -> Options {
+    fn options(&mut self, picture: &Picture, config: &BrokerConfig) -> Options {
         let now = Instant::now();
-        self.meter.measure(picture, now, TRAFFIC_WATCH_MIN);
         let away = picture.brokers_that(State::is_away).into_iter();
         self.away_since = away.map(|id| (id, self.away_since.get(&id).copied().unwrap_or(now))).collect();
         let patience = config.klamm_balance_rebuild_after_ms;
@@ -122,7 +151,7 @@ impl Memory {
         // A cluster that restarts, catches up or is being changed by a user is not evened out.
         let is_calm = picture.partitions.iter().all(|it| it.is_in_sync() && !it.is_moving);
         let calm_with = is_calm.then(|| picture.brokers_that(State::answers));
-        let repairs_only = !is_calm || calm_with != self.calm_with;
+        let repairs_only = !config.klamm_balance_enable || !is_calm || calm_with != self.calm_with;
         self.calm_with = calm_with;
 
         let excluded_brokers = excluded_brokers(config).collect();
@@ -133,6 +162,13 @@ impl Memory {
             disk_percent_max: u64::try_from(config.klamm_balance_disk_max_percent).ok(),
             traffic_sample: Duration::ZERO,
             lost_brokers,
+            leaving_brokers: drains(config).into_keys().collect(),
+            resting_brokers: broker_modes::parse(
+                config.klamm_balance_maintenance_brokers.iter().map(String::as_str),
+            )
+            .into_keys()
+            .collect(),
+            drains_only: !config.klamm_balance_enable,
             placed_by_hand: self.placed_by_hand.keys().cloned().collect(),
             repairs_only,
         }
@@ -148,7 +184,7 @@ impl Memory {
                 .own_steps
                 .get(name)
                 .is_some_and(|step| step.contains(&replicas) || !step[1].iter().all(stays));
-            // A decommission chooses its targets by count alone, so its moves are no user's wish.
+            // The moves of a decommission are no user's wish.
             let is_by_hand = |before: &Vec<i32>| *before != replicas && !is_own && before.iter().all(stays);
             if self.replicas.get(name).is_some_and(is_by_hand) {
                 self.placed_by_hand.insert(name.clone(), now);
@@ -174,32 +210,76 @@ impl Memory {
 }
 
 /// Reads the settings anew for each question, so that a change reaches the wave that is under way.
-struct OnHost<'h>(&'h dyn Host);
+struct OnHost<'h> {
+    host: &'h dyn Host,
+    work: &'h mut Work,
+    /// The drains that the plan knows of.
+    planned_drains: Listed,
+}
 
 impl Overseer for OnHost<'_> {
     fn order(&self) -> Order {
-        match self.0.config().filter(|_| self.0.is_in_charge()) {
-            Some(config) if config.klamm_balance_enable => Order::Go,
+        match self.host.config().filter(|_| self.host.is_in_charge()) {
+            Some(config) if is_wanted(&config) => Order::Go,
             Some(_) => Order::Cancel,
             None => Order::HandOver,
         }
     }
 
     fn throttle(&self) -> u64 {
-        self.0.config().map_or(0, |config| config.klamm_balance_throttle_bytes_per_second.unsigned_abs())
+        let Some(config) = self.host.config() else { return 0 };
+        let of_drains = drains(&config).into_values().flatten().min();
+        of_drains.unwrap_or(config.klamm_balance_throttle_bytes_per_second.unsigned_abs())
+    }
+
+    /// Evening out gives way to a new drain. An adopted step has no reason, so a drain's is known by its replicas.
+    fn wants(&self, step: &Step) -> bool {
+        let Some(config) = self.host.config() else { return true };
+        let drains = drains(&config);
+        let empties_one = drains.keys().any(|id| step.before.contains(id) && !step.after.contains(id));
+        let is_urgent = step.reason < Reason::Drain;
+        empties_one
+            || config.klamm_balance_enable
+                && step.reason != Reason::Drain
+                && (is_urgent || drains.keys().all(|id| self.planned_drains.contains_key(id)))
+    }
+
+    fn advanced(&mut self, steps: usize, bytes: u64) {
+        let steps_left = self.work.steps_left.saturating_sub(steps as u64);
+        let bytes_left = self.work.bytes_left.saturating_sub(bytes);
+        self.host.publish(&Work { steps_left, bytes_left, ..self.work.clone() });
+    }
+
+    fn ended(&mut self, steps: usize, bytes: u64) {
+        self.work.steps_total += steps as u64;
+        self.work.steps_left = self.work.steps_left.saturating_sub(steps as u64);
+        self.work.bytes_left = self.work.bytes_left.saturating_sub(bytes);
+        self.host.publish(self.work);
     }
 
     fn node(&self) -> Option<i32> {
-        Some(self.0.node_id())
+        Some(self.host.node_id())
     }
 
     fn excludes(&self, broker: i32) -> bool {
-        self.0.config().is_some_and(|config| excluded_brokers(&config).any(|id| id == broker))
+        self.host.config().is_some_and(|config| excluded_brokers(&config).any(|id| id == broker))
     }
 }
 
+fn is_wanted(config: &BrokerConfig) -> bool {
+    config.klamm_balance_enable || !drains(config).is_empty()
+}
+
 fn excluded_brokers(config: &BrokerConfig) -> impl Iterator<Item = i32> {
-    config.klamm_balance_excluded_brokers.iter().filter_map(|id| id.parse().ok())
+    config
+        .klamm_balance_excluded_brokers
+        .iter()
+        .filter_map(|id| id.parse().ok())
+        .chain(drains(config).into_keys())
+}
+
+fn drains(config: &BrokerConfig) -> Listed {
+    broker_modes::parse(config.klamm_balance_draining_brokers.iter().map(String::as_str))
 }
 
 fn millis(ms: i64) -> Duration {

@@ -28,8 +28,7 @@ pub(super) fn take(model: &mut Model) -> bool {
     let Some(measure) = Measure::ALL.into_iter().find(is_uneven) else { return false };
     // The search is dear, so it is left out where chains have failed, or one partition outweighs a broker's share.
     let Band { even, width } = bands[measure as usize];
-    let outweighs =
-        |item: &Item| Load::of_replica(item.bytes, item.traffic, true).of(measure) as f64 > even + width;
+    let outweighs = |item: &Item| item.load(true).of(measure) as f64 > even + width;
     if measure == Measure::Replicas || model.items.iter().any(outweighs) {
         return false;
     }
@@ -79,9 +78,9 @@ impl Search<'_> {
         for (index, item) in items.iter().enumerate().filter(|(_, item)| item.is_free) {
             item.seats.iter().for_each(|seat| self.held[seat.host].push(index));
         }
-        let by_bytes = self.measure == Measure::Bytes;
+        let by = if self.measure.is_count() { Measure::Traffic } else { self.measure };
         for held in self.held.iter_mut().filter(|held| held.len() > DETOUR_ITEMS_MAX) {
-            held.sort_by_cached_key(|&it| if by_bytes { items[it].bytes } else { items[it].traffic });
+            held.sort_by_cached_key(|&index| items[index].size_for(by));
             held.drain(DETOUR_ITEMS_MAX / 2..held.len() - DETOUR_ITEMS_MAX / 2);
         }
     }
@@ -183,9 +182,11 @@ impl Search<'_> {
                     let item = &self.model.items[index];
                     let Some(position) = item.position_on(from) else { continue };
                     let load = match item.position_on(to) {
-                        None => Load::of_replica(item.bytes, item.traffic, position == 0),
+                        None => item.load(position == 0),
                         Some(_) if position > 0 || self.measure < Measure::Leaders => continue,
-                        Some(_) => Load { leaders: 1, leader_traffic: item.traffic, ..Load::default() },
+                        Some(_) => {
+                            Load { leaders: 1, leader_traffic: item.leader_traffic, ..Load::default() }
+                        }
                     };
                     visit(Shift { item: index, from, to, load });
                 }

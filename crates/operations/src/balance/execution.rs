@@ -7,11 +7,12 @@ use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use klamm_client::Admin;
+use klamm_metadata::broker_modes::DRAINING;
 
 use super::bounds::{DISK_PERCENT_LAST, WAVE_COPIES_MAX, WAVE_SECONDS, WAVE_STEPS_MAX};
 use super::throttles::Marked;
 use super::wave::Wave;
-use super::{Picture, Plan, Reason, State, Step, settings};
+use super::{Picture, Plan, Reason, State, Step, drain, modes, settings};
 use crate::{Error, Operation};
 
 /// The caller of an execution, which is asked again at each look.
@@ -19,6 +20,14 @@ pub(super) trait Overseer: Send + Sync {
     fn order(&self) -> Order;
     /// Bytes per second for each broker.
     fn throttle(&self) -> u64;
+    /// Whether the brokers are held to that rate. It sizes the waves in any case.
+    fn is_throttled(&self) -> bool {
+        true
+    }
+    /// Whether the reason for a step still holds.
+    fn wants(&self, _step: &Step) -> bool {
+        true
+    }
     /// The node of the continuous mode.
     fn node(&self) -> Option<i32>;
     fn excludes(&self, broker: i32) -> bool;
@@ -66,13 +75,18 @@ impl<'e> Execution<'e> {
     }
 
     /// Finishes the wave of an execution that was killed. Call it before planning. Fails if the cluster
-    /// balances itself.
+    /// balances itself, or is draining a broker.
     #[inline(never)]
     pub fn prepare(&mut self) -> Operation<'_, ()> {
         Box::pin(async move {
             let settings = settings::of_cluster(self.admin).await?;
-            if settings.get("klamm.balance.enable").is_some_and(|it| it.eq_ignore_ascii_case("true")) {
+            if settings::balances_itself(&settings) {
                 return Err(Error::BalancesItself);
+            }
+            if let Some(id) = drain::first_holder(self.admin, &modes::among(&settings, DRAINING)).await? {
+                let reason =
+                    format!("the cluster is draining broker {id}; wait until it is empty, or cancel that");
+                return Err(Error::Obstacles(vec![reason]));
             }
             finish_leftovers(self.admin, self).await
         })
@@ -164,15 +178,13 @@ pub(super) async fn carry_out(
             return Err(Error::BalanceStopped);
         } else if picture.brokers_that(State::answers) != planned_for {
             return Err(Error::BalanceOutdated("a broker has come or gone"));
-        } else if !picture.under_way.is_empty() && first.reason > Reason::FullDisk {
+        } else if !picture.under_way.is_empty() && first.reason > Reason::Drain {
             return Err(Error::BalanceOutdated("other reassignments are under way"));
         }
-        left.retain(|step| fits(step, &picture) && !step.adding().any(|id| overseer.excludes(id)));
-        // A disk may pass the limit for a while only if no step can make room on it first.
-        let mut limits = [plan.disk_percent_max.min(DISK_PERCENT_LAST), DISK_PERCENT_LAST].into_iter();
-        let chosen = limits.find_map(|limit| {
-            Some(next_wave(&mut left, &picture, overseer.throttle(), limit)).filter(|it| !it.is_empty())
+        left.retain(|step| {
+            fits(step, &picture) && overseer.wants(step) && !step.adding().any(|id| overseer.excludes(id))
         });
+        let chosen = choose_wave(&mut left, &picture, overseer.throttle(), plan.disk_percent_max);
         let Some(steps) = chosen else { break };
         let (count, bytes) = (steps.len(), steps.iter().map(Step::copied_bytes).sum());
         completed += Wave::new(admin, steps).run(overseer, false).await?;
@@ -182,13 +194,27 @@ pub(super) async fn carry_out(
 }
 
 /// Whether a partition is still as the step has found it.
-fn fits(step: &Step, picture: &Picture) -> bool {
+pub(super) fn fits(step: &Step, picture: &Picture) -> bool {
     let Some(partition) = picture.partition(&step.partition) else { return false };
     let stays_in_sync = partition.replicas.iter().all(|it| it.is_in_sync || !step.after.contains(&it.broker));
     partition.brokers() == step.before
         && !partition.is_moving
         && partition.leader.is_some()
-        && (stays_in_sync || step.reason == Reason::Rebuild || step.before == step.after)
+        && (stays_in_sync
+            || matches!(step.reason, Reason::Rebuild | Reason::Drain)
+            || step.before == step.after)
+}
+
+/// Takes the next wave out of `left`; `None` if no step fits the disks.
+pub(super) fn choose_wave(
+    left: &mut Vec<&Step>,
+    picture: &Picture,
+    throttle: u64,
+    disk_percent_max: u64,
+) -> Option<Vec<Step>> {
+    // A disk may pass the limit for a while only if no step can make room on it first.
+    let mut limits = [disk_percent_max.min(DISK_PERCENT_LAST), DISK_PERCENT_LAST].into_iter();
+    limits.find_map(|limit| Some(next_wave(left, picture, throttle, limit)).filter(|wave| !wave.is_empty()))
 }
 
 /// Takes as many steps out of `left` as the brokers can copy in about a minute, and as their disks can hold.
@@ -197,7 +223,7 @@ fn next_wave(left: &mut Vec<&Step>, picture: &Picture, throttle: u64, percent_ma
     let mut wave: Vec<Step> = Vec::new();
     left.retain(|&step| {
         let Some(partition) = picture.partition(&step.partition) else { return true };
-        let is_repair = |step: &Step| step.reason <= Reason::FullDisk;
+        let is_repair = |step: &Step| step.reason <= Reason::Drain;
         let is_of_kind = wave.first().is_none_or(|first| is_repair(first) == is_repair(step));
         let source = partition.leader.filter(|_| step.adding().next().is_some());
         let parties = || step.copiers().map(|id| (id, true)).chain(source.map(|id| (id, false)));

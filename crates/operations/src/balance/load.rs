@@ -17,7 +17,7 @@ pub enum Measure {
     Traffic,
     /// The number of partitions that are led.
     Leaders,
-    /// Bytes per second that are appended to the partitions that are led.
+    /// Bytes per second that are appended to the partitions that are led, and that consumers read from them.
     LeaderTraffic,
 }
 
@@ -69,11 +69,6 @@ impl Load {
             Measure::Leaders => self.leaders,
             Measure::LeaderTraffic => self.leader_traffic,
         }
-    }
-
-    pub(super) fn of_replica(bytes: u64, traffic: u64, leads: bool) -> Self {
-        let leaders = u64::from(leads);
-        Self { replicas: 1, bytes, traffic, leaders, leader_traffic: leaders * traffic }
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! [`Plan::of`] is a pure function of a [`Picture`]. It promises:
 //! - A partition keeps its number of replicas and never ends on fewer racks, except that the replica of a
-//!   lost broker is rebuilt wherever there is room.
+//!   lost or draining broker is rebuilt wherever there is room.
 //! - Nothing is evened out while it is within 10 % of even. A broker that is outside is brought to 5 %, so
 //!   that ordinary growth does not start the next move.
 //! - The plan of a cluster in which a plan was carried out is empty.
@@ -19,15 +19,19 @@
 mod bounds;
 pub mod continuous;
 mod detours;
+pub mod drain;
 mod evening;
 mod execution;
 mod load;
+pub mod maintenance;
 mod model;
+pub(crate) mod modes;
 mod picture;
 mod plan;
 mod repair;
 mod scales;
 mod settings;
+mod status;
 #[cfg(test)]
 mod tests;
 mod throttles;
@@ -39,3 +43,4 @@ pub use self::load::{Load, Measure};
 pub use self::picture::{Picture, State};
 pub use self::plan::{BrokerChange, DirectoryChange, Plan, Reason, Skew, Step};
 pub use self::settings::{Options, set_excluded};
+pub use self::status::{Status, Work};

@@ -8,7 +8,7 @@ use std::ops::Range;
 
 use super::bounds::{DISK_MARGIN_PERCENT, DISK_PERCENT_LAST};
 use super::picture::{Partition, Volume};
-use super::{Load, Options, Picture, Reason, State};
+use super::{Load, Measure, Options, Picture, Reason, State};
 
 pub(super) struct Model {
     /// In the order of the picture's brokers.
@@ -29,6 +29,7 @@ pub(super) struct Host {
     pub(super) rack: usize,
     pub(super) state: State,
     pub(super) is_lost: bool,
+    pub(super) is_leaving: bool,
     /// Its log directories. The disk after them holds the replicas whose directory is unknown.
     pub(super) disks: Range<usize>,
     pub(super) load: Load,
@@ -45,12 +46,16 @@ pub(super) struct Disk {
 pub(super) struct Item {
     pub(super) bytes: u64,
     pub(super) traffic: u64,
+    /// Its traffic, and what consumers read. Both pass through the leader.
+    pub(super) leader_traffic: u64,
     /// The preferred leader first.
     pub(super) seats: Vec<Seat>,
     /// The seats of the picture.
     pub(super) home: Vec<Seat>,
-    /// Whether nothing about it may change.
+    /// Whether nothing but a drain may change it.
     pub(super) is_fixed: bool,
+    /// Whether a drain cannot change it either.
+    pub(super) is_stuck: bool,
     /// Whether it may be evened out.
     pub(super) is_free: bool,
     /// The most urgent reason for which it was changed.
@@ -93,7 +98,9 @@ impl Model {
     fn add_hosts(&mut self, picture: &Picture, options: &Options) {
         let mut racks = BTreeMap::from([(None, 0)]);
         for (&id, broker) in &picture.brokers {
-            let is_excluded = broker.state == State::Serving && options.excluded_brokers.contains(&id);
+            let is_leaving = options.leaving_brokers.contains(&id);
+            let is_excluded =
+                broker.state == State::Serving && (is_leaving || options.excluded_brokers.contains(&id));
             let (first, next_rack) = (self.disks.len(), racks.len());
             self.disks.extend(broker.directories.iter().map(|directory| Disk {
                 volume: directory.volume,
@@ -105,6 +112,7 @@ impl Model {
                 rack: *racks.entry(broker.rack.as_deref()).or_insert(next_rack),
                 state: if is_excluded { State::Excluded } else { broker.state },
                 is_lost: broker.state.is_away() && options.lost_brokers.contains(&id),
+                is_leaving,
                 disks: first..self.disks.len(),
                 load: Load::default(),
             });
@@ -121,15 +129,20 @@ impl Model {
         });
         let seats: Vec<_> = seats.collect();
         // The controller refuses every assignment that names a cordoned broker.
-        let is_cordoned = seats.iter().any(|seat| self.hosts[seat.host].state == State::Cordoned);
+        let mut cordoned =
+            seats.iter().map(|seat| &self.hosts[seat.host]).filter(|host| host.state == State::Cordoned);
+        let (is_cordoned, stays_cordoned) =
+            (cordoned.clone().count() > 0, cordoned.any(|host| !host.is_leaving));
         let has_source =
             seats.iter().any(|it| it.is_in_sync && Some(self.hosts[it.host].id) == partition.leader);
         self.items.push(Item {
             bytes: partition.bytes,
             traffic: partition.traffic,
+            leader_traffic: partition.traffic + partition.reads,
             home: seats.clone(),
             seats,
             is_fixed: is_excluded || is_cordoned || partition.is_moving || !has_source,
+            is_stuck: stays_cordoned || partition.is_moving || !has_source,
             is_free: false,
             reason: None,
             turn: 0,
@@ -164,7 +177,7 @@ impl Model {
         let item = &mut self.items[item];
         item.is_free = !item.is_fixed && !item.is_placed_by_hand && item.seats.iter().all(|it| it.is_in_sync);
         for (position, seat) in item.seats.iter().enumerate() {
-            let load = Load::of_replica(item.bytes, item.traffic, position == 0);
+            let load = item.load(position == 0);
             self.hosts[seat.host].load += load;
             self.disks[seat.disk].load += load;
             if let Some(count) = self.topic_counts[item.topic].get_mut(seat.host) {
@@ -176,7 +189,7 @@ impl Model {
     fn count_out(&mut self, item: usize) {
         let item = &self.items[item];
         for (position, seat) in item.seats.iter().enumerate() {
-            let load = Load::of_replica(item.bytes, item.traffic, position == 0);
+            let load = item.load(position == 0);
             self.hosts[seat.host].load -= load;
             self.disks[seat.disk].load -= load;
             if let Some(count) = self.topic_counts[item.topic].get_mut(seat.host) {
@@ -303,6 +316,21 @@ impl Model {
 }
 
 impl Item {
+    /// Returns the load of one of its replicas.
+    pub(super) fn load(&self, leads: bool) -> Load {
+        let (leaders, bytes, traffic) = (u64::from(leads), self.bytes, self.traffic);
+        Load { replicas: 1, bytes, traffic, leaders, leader_traffic: leaders * self.leader_traffic }
+    }
+
+    /// Returns the size by which items are ordered for a measure.
+    pub(super) fn size_for(&self, measure: Measure) -> u64 {
+        match measure {
+            Measure::Traffic => self.traffic,
+            Measure::LeaderTraffic => self.leader_traffic,
+            _ => self.bytes,
+        }
+    }
+
     /// Returns the position of its replica on a host.
     pub(super) fn position_on(&self, host: usize) -> Option<usize> {
         self.seats.iter().position(|seat| seat.host == host)

@@ -70,6 +70,8 @@ pub(super) struct Partition {
     pub(super) bytes: u64,
     /// Bytes per second that are appended to it.
     pub(super) traffic: u64,
+    /// Bytes per second that consumers read from it.
+    pub(super) reads: u64,
     /// Whether a replica is on its way to another broker or log directory.
     pub(super) is_moving: bool,
 }
@@ -122,6 +124,7 @@ impl Picture {
             leader: partition.leader,
             bytes: 0,
             traffic: 0,
+            reads: 0,
         });
     }
 

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use klamm_client::{Admin, TopicPartition};
-use tokio::time::Instant;
 
 use super::bounds::PASSES_MAX;
 use super::load::Band;
@@ -90,6 +89,8 @@ pub enum Reason {
     Rebuild,
     /// A replica is on a disk above the limit.
     FullDisk,
+    /// A replica is on a broker that is being decommissioned.
+    Drain,
     /// Replicas share a rack without need.
     Racks,
     /// The brokers are unevenly loaded.
@@ -123,10 +124,10 @@ impl Plan {
             let mut picture = Picture::take(admin).await?;
             if !options.traffic_sample.is_zero() {
                 let mut meter = Meter::default();
-                meter.measure(&mut picture, Instant::now(), options.traffic_sample);
+                meter.watch(admin, &mut picture, options.traffic_sample).await;
                 tokio::time::sleep(options.traffic_sample).await;
                 picture = Picture::take(admin).await?;
-                meter.measure(&mut picture, Instant::now(), options.traffic_sample);
+                meter.watch(admin, &mut picture, options.traffic_sample).await;
             }
             Ok(Self::of(&picture, &options))
         })
@@ -136,9 +137,13 @@ impl Plan {
     pub fn of(picture: &Picture, options: &Options) -> Self {
         let mut model = Model::new(picture, options);
         // The load of a broker that is away will come back, or go to the others when it is replaced.
-        let evens = |model: &Model| !options.repairs_only && model.missed().next().is_none();
+        let evens = |model: &Model| {
+            !options.repairs_only && options.resting_brokers.is_empty() && model.missed().next().is_none()
+        };
         for _ in 0..PASSES_MAX {
-            let mut has_changed = repair::rebuild(&mut model) | repair::relieve(&mut model);
+            let mut has_changed =
+                !options.drains_only && repair::rebuild(&mut model) | repair::relieve(&mut model);
+            has_changed |= repair::drain(&mut model);
             if evens(&model) {
                 // Log directories come last, when it is known which replicas each broker has.
                 has_changed |= repair::spread_over_racks(&mut model);
@@ -160,12 +165,12 @@ impl Plan {
         // before it: a leader that changed ahead of its turn would be changed back if the plan were given up.
         steps.sort_by_key(|(turn, step)| (step.reason.min(Reason::Racks), *turn));
         let steps = steps.into_iter().map(|(_, step)| step).collect();
-        Self {
-            brokers: changes(picture, &model),
-            steps,
-            notes: notes(picture, &model),
-            disk_percent_max: model.disk_percent_max,
-        }
+        let mut notes = notes(picture, &model);
+        let resting = options.resting_brokers.iter();
+        notes.extend(
+            resting.map(|id| format!("broker {id} is in maintenance; nothing is evened out until that ends")),
+        );
+        Self { brokers: changes(picture, &model), steps, notes, disk_percent_max: model.disk_percent_max }
     }
 
     /// Returns the skew of the serving brokers in one measure.
@@ -233,6 +238,7 @@ impl fmt::Display for Reason {
         f.write_str(match self {
             Self::Rebuild => "rebuild",
             Self::FullDisk => "full disk",
+            Self::Drain => "drain",
             Self::Racks => "racks",
             Self::Load => "load",
             Self::Directory => "directory",
@@ -277,8 +283,8 @@ fn changes(picture: &Picture, model: &Model) -> Vec<BrokerChange> {
     for (partition, item) in picture.partitions.iter().zip(&model.items) {
         for seat in &item.home {
             let leads = partition.leader == Some(model.hosts[seat.host].id);
-            hosts[seat.host] += Load::of_replica(item.bytes, item.traffic, leads);
-            disks[seat.disk] += Load::of_replica(item.bytes, item.traffic, leads);
+            hosts[seat.host] += item.load(leads);
+            disks[seat.disk] += item.load(leads);
         }
     }
     let brokers = picture.brokers.values().zip(&model.hosts).zip(hosts);
@@ -304,6 +310,11 @@ fn notes(picture: &Picture, model: &Model) -> Vec<String> {
     for (index, (broker, host)) in picture.brokers.values().zip(&model.hosts).enumerate() {
         let (id, state, held) = (host.id, host.state, host.load.replicas);
         notes.extend(match state {
+            _ if host.is_leaving => (held > 0).then(|| {
+                format!(
+                    "{held} replicas cannot leave broker {id} now; klamm broker decommission {id} says why"
+                )
+            }),
             State::Serving if (held as f64) < band.even - band.width && model.lacks_room(index) => {
                 Some(format!("broker {id} does not get its share of replicas: its disks are too full"))
             }

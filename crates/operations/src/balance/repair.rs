@@ -1,4 +1,4 @@
-//! The moves that safety asks for, whatever they do to the balance: away from lost brokers, full disks and
+//! The moves that safety asks for, whatever they do to the balance: away from lost and draining brokers, full disks and
 //! crowded racks. Each function returns whether it has moved anything.
 
 use super::bounds::{DISK_PERCENT_LAST, RELIEF_BYTES_MIN};
@@ -20,6 +20,43 @@ pub(super) fn rebuild(model: &mut Model) -> bool {
         }
     }
     has_moved
+}
+
+/// Replaces the replicas of the brokers that are leaving.
+pub(super) fn drain(model: &mut Model) -> bool {
+    let is_leaving = |item: &Item| item.seats.iter().any(|seat| model.hosts[seat.host].is_leaving);
+    let mut items: Vec<_> = (0..model.items.len())
+        .filter(|&item| !model.items[item].is_stuck && is_leaving(&model.items[item]))
+        .collect();
+    // The largest replicas have the fewest places to go to.
+    items.sort_by_key(|&item| std::cmp::Reverse(model.items[item].bytes));
+    let mut has_moved = false;
+    for item in items {
+        for position in 0..model.items[item].seats.len() {
+            if model.hosts[model.items[item].seats[position].host].is_leaving {
+                let target = drain_target(model, &model.items[item], position);
+                has_moved |= carry(model, item, position, target, Reason::Drain);
+            }
+        }
+    }
+    has_moved
+}
+
+/// Racks count before a disk's margin. The broker must be emptied, so the replica may end without either.
+fn drain_target(model: &Model, item: &Item, position: usize) -> Option<(usize, usize)> {
+    let seat = item.seats[position];
+    // A dead broker shows no disk, so those of the other replicas tell how full the cluster is.
+    let is_known = model.disks[seat.disk].volume.is_some();
+    let measures = item.seats.iter().filter(|other| !is_known || other.disk == seat.disk);
+    let highest = measures
+        .map(|other| model.ceiling_from(other.disk))
+        .fold(model.disk_percent_max.min(DISK_PERCENT_LAST), u64::max);
+    let wishes = [(true, model.ceiling()), (true, highest), (false, model.ceiling()), (false, highest)];
+    wishes.into_iter().find_map(|(must_keep_racks, ceiling)| {
+        best_target(model, item, position, ceiling, |to| {
+            !must_keep_racks || model.keeps_racks(item, seat.host, to)
+        })
+    })
 }
 
 /// Moves replicas off the disks that are above the limit, until they have their margin again.

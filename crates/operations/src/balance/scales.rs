@@ -78,8 +78,7 @@ impl<'m> Scales<'m> {
     /// Calls `edit` with the list of each pan that the item could leave, and its entry there.
     fn on_pans(&mut self, index: usize, edit: impl Fn(&mut Vec<(u64, usize)>, (u64, usize))) {
         let item = &self.model.items[index];
-        let by_traffic = matches!(self.measure, Measure::Traffic | Measure::LeaderTraffic);
-        let entry = (if by_traffic { item.traffic } else { item.bytes }, index);
+        let entry = (item.size_for(self.measure), index);
         let seats = if self.way == Way::Lead { 1 } else { item.seats.len() };
         for seat in item.seats.iter().take(seats).filter(|_| item.is_free) {
             if let Some(pan) = self.pan_at(seat) {
@@ -159,14 +158,15 @@ impl<'m> Scales<'m> {
     /// `None` if the item may not go between these places.
     fn carried(&self, item: &Item, from: usize, to: usize) -> Option<Weights> {
         let (model, bytes, traffic) = (&*self.model, item.bytes as f64, item.traffic as f64);
+        let led = item.leader_traffic as f64;
         match self.way {
-            Way::Lead => item.position_on(to).map(|_| [0.0, 0.0, 0.0, 1.0, traffic]),
+            Way::Lead => item.position_on(to).map(|_| [0.0, 0.0, 0.0, 1.0, led]),
             Way::Within(_) => {
                 model.has_room(to, item, model.ceiling_from(from)).then_some([1.0, bytes, traffic, 0.0, 0.0])
             }
             Way::Copy => model.may_copy(item, from, to).then(|| {
                 let leads = f64::from(item.seats[0].host == from);
-                [1.0, bytes, traffic, leads, leads * traffic]
+                [1.0, bytes, traffic, leads, leads * led]
             }),
         }
     }

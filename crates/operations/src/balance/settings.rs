@@ -4,8 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use klamm_client::{Admin, AlterConfig, ConfigChange, ConfigResource, TopicPartition};
+use klamm_metadata::broker_modes::{DRAINING, MAINTENANCE};
 
 use super::bounds::DISK_PERCENT_MAX;
+use super::modes;
 use crate::error::all;
 use crate::{Error, Operation};
 
@@ -25,6 +27,12 @@ pub struct Options {
     pub traffic_sample: Duration,
     /// Brokers whose replicas are rebuilt elsewhere if they are away.
     pub(super) lost_brokers: BTreeSet<i32>,
+    /// Brokers whose replicas all move elsewhere, also those of excluded topics.
+    pub(super) leaving_brokers: BTreeSet<i32>,
+    /// Brokers in maintenance. Their leaders will come back, so nothing is evened out meanwhile.
+    pub(super) resting_brokers: BTreeSet<i32>,
+    /// Whether nothing else is repaired.
+    pub(super) drains_only: bool,
     /// Partitions that a user has placed. They are repaired, and not evened out.
     pub(super) placed_by_hand: BTreeSet<TopicPartition>,
     /// Whether only lost replicas and full disks are dealt with.
@@ -34,17 +42,22 @@ pub struct Options {
 impl Options {
     /// Adds the exclusions and the disk limit that the cluster has as settings. Apache Kafka has none, and
     /// neither has a cluster that does not show its settings to this user.
-    pub async fn with_settings_of(mut self, admin: &Admin) -> Result<Self, Error> {
-        let settings = of_cluster(admin).await?;
+    pub async fn with_settings_of(self, admin: &Admin) -> Result<Self, Error> {
+        Ok(self.with(&of_cluster(admin).await?))
+    }
+
+    pub(super) fn with(mut self, settings: &BTreeMap<String, String>) -> Self {
         let list = |name| {
             let items = settings.get(name).map_or("", String::as_str).split(',');
             items.map(str::trim).filter(|item| !item.is_empty())
         };
         self.excluded_topics.extend(list("klamm.balance.excluded.topics").map(str::to_owned));
         self.excluded_brokers.extend(list(EXCLUDED_BROKERS).filter_map(|id| id.parse::<i32>().ok()));
+        self.excluded_brokers.extend(modes::among(settings, DRAINING).into_keys());
+        self.resting_brokers.extend(modes::among(settings, MAINTENANCE).into_keys());
         let percent = settings.get("klamm.balance.disk.max.percent").and_then(|text| text.parse().ok());
         self.disk_percent_max = self.disk_percent_max.or(percent);
-        Ok(self)
+        self
     }
 
     pub(super) fn disk_percent(&self) -> u64 {
@@ -75,6 +88,10 @@ pub fn set_excluded(admin: &Admin, broker: i32, is_excluded: bool) -> Operation<
             [(ConfigResource::broker(None), vec![AlterConfig { name: EXCLUDED_BROKERS.to_owned(), change }])];
         all(admin.alter_configs(&changes, false).await?, |_| EXCLUDED_BROKERS.to_owned()).map(drop)
     })
+}
+
+pub(super) fn balances_itself(settings: &BTreeMap<String, String>) -> bool {
+    settings.get("klamm.balance.enable").is_some_and(|value| value.eq_ignore_ascii_case("true"))
 }
 
 /// Returns the balancer's settings as the first serving broker has them.

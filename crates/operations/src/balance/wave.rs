@@ -23,6 +23,8 @@ pub(super) struct Wave<'w> {
     steps: Vec<Step>,
     /// The steps that were cancelled or changed by somebody else, by their position.
     is_dropped: Vec<bool>,
+    /// The brokers that served at the last look. A question to another one would wait for its time-out.
+    serving: Option<Vec<i32>>,
 }
 
 /// The replicas of a wave that a broker lists.
@@ -38,16 +40,16 @@ struct Copy {
 
 impl<'w> Wave<'w> {
     pub(super) fn new(admin: &'w Admin, steps: Vec<Step>) -> Self {
-        Self { admin, is_dropped: vec![false; steps.len()], steps }
+        Self { admin, is_dropped: vec![false; steps.len()], steps, serving: None }
     }
 
     /// Begins the steps unless they are `adopted`, and waits for them. Returns how many were completed.
     ///
     /// A wave that fails is cancelled and its throttles are taken off, as far as the cluster answers.
     pub(super) async fn run(mut self, overseer: &mut dyn Overseer, is_adopted: bool) -> Result<usize, Error> {
-        let is_copying = self.steps.iter().any(|step| step.copies() > 0);
+        let is_throttled = overseer.is_throttled() && self.steps.iter().any(|step| step.copies() > 0);
         let ended = async {
-            if is_copying && overseer.order() == Order::Go {
+            if is_throttled && overseer.order() == Order::Go {
                 throttles::set(self.admin, &self.steps, overseer.throttle(), overseer.node()).await?;
             }
             if !is_adopted {
@@ -65,7 +67,7 @@ impl<'w> Wave<'w> {
             self.cancel(&under_way, |_| true).await?;
             self.turn_back().await;
         }
-        if is_copying {
+        if is_throttled {
             throttles::clear(self.admin, &self.steps).await?;
         }
         ended?;
@@ -127,8 +129,12 @@ impl<'w> Wave<'w> {
             let under_way = self.admin.list_partition_reassignments(None).await?;
             let serving = self.admin.describe_cluster(false).await?.brokers;
             let takes = |id: i32| serving.iter().any(|it| it.broker.id == id) && !overseer.excludes(id);
-            let hopeless: Vec<_> =
-                self.live().filter(|it| !it.copiers().all(takes)).map(|it| it.partition.clone()).collect();
+            let hopeless: Vec<_> = self
+                .live()
+                .filter(|step| !step.copiers().all(takes) || !overseer.wants(step))
+                .map(|step| step.partition.clone())
+                .collect();
+            self.serving = Some(serving.iter().map(|node| node.broker.id).collect());
             self.cancel(&under_way, |step| hopeless.contains(&step.partition)).await?;
 
             let counts = look.is_multiple_of(LOOKS_PER_COUNT);
@@ -157,8 +163,10 @@ impl<'w> Wave<'w> {
                 if traffic.abs_diff(allowance) > overseer.throttle() / 10 {
                     allowance = traffic;
                 }
-                throttles::set(self.admin, &self.steps, overseer.throttle() + allowance, overseer.node())
-                    .await?;
+                if overseer.is_throttled() {
+                    let rate = overseer.throttle().saturating_add(allowance);
+                    throttles::set(self.admin, &self.steps, rate, overseer.node()).await?;
+                }
             }
             sleep(LOOK).await;
         }
@@ -199,6 +207,7 @@ impl<'w> Wave<'w> {
             steps.flat_map(|step| step.after.iter().chain(&step.before)).copied().collect();
         brokers.sort_unstable();
         brokers.dedup();
+        brokers.retain(|id| self.serving.as_ref().is_none_or(|serving| serving.contains(id)));
         let asked = brokers.iter().map(|&id| timeout(ANSWER_TIME_MAX, self.admin.describe_log_dirs(id)));
         let own: std::collections::BTreeSet<_> = self.steps.iter().map(|step| &step.partition).collect();
         let mut listed = Listed::new();

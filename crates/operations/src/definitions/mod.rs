@@ -30,9 +30,10 @@ use klamm_registry::Schema;
 use serde::{Deserialize, Serialize};
 
 pub use self::change::{Change, Difference};
-pub use self::file::FileError;
+pub use self::file::{File, FileError};
 pub use self::plan::{Options, Plan};
 pub use self::read::is_managed;
+pub use self::schema_plan::are_same as is_same_schema;
 pub(crate) use self::schema_plan::has_rules;
 
 /// The name of the settings of all brokers in [`Definitions::brokers`].

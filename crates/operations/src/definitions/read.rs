@@ -6,6 +6,7 @@ use klamm_client::{
     AclFilter, Admin, AdminError, ConfigEntry, ConfigResource, ConfigSource, ErrorCode, Refusal,
     RequestError, ResourceType, TopicPartition,
 };
+use klamm_metadata::broker_modes::{DRAINING, MAINTENANCE};
 use klamm_metadata::mirror_state::MIRROR_STATE;
 use klamm_protocol::messages::ListConfigResourcesRequest;
 
@@ -18,10 +19,15 @@ use crate::{Error, Operation};
 const RESOURCES_MAX: usize = 500;
 /// ListConfigResources' code for groups.
 const GROUPS: i8 = 32;
+/// The balancer sets these while a wave is under way. The second names the rates that are its own.
+pub(super) const IN_FLIGHT: &str = "klamm.balance.in.flight";
+const BALANCERS_RATES: &str = "klamm.balance.replication.throttled.rates";
 
-/// Whether definitions hold a setting. Throttles belong to a running move, and the state to an exact mirror.
+/// Whether definitions hold a setting. Throttles and drains belong to a running operation, and the state to an
+/// exact mirror.
 pub fn is_managed(setting: &str) -> bool {
-    !setting.contains(".replication.throttled.") && setting != MIRROR_STATE
+    !setting.contains(".replication.throttled.")
+        && ![MIRROR_STATE, DRAINING, MAINTENANCE, IN_FLIGHT].contains(&setting)
 }
 
 impl Definitions {
@@ -157,8 +163,11 @@ async fn settings(
             .retain(|(_, it)| !it.as_ref().is_err_and(|it| it.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION));
         for (resource, entries) in all(outcomes, name_of)? {
             let mut own = Settings::new();
-            for entry in
-                entries.into_iter().filter(|entry| is_own(&resource, entry) && is_managed(&entry.name))
+            let record =
+                entries.iter().find(|entry| entry.name == BALANCERS_RATES && is_own(&resource, entry));
+            let of_balancer = record.and_then(|entry| entry.value.clone()).unwrap_or_default();
+            let is_users = |name: &str| is_managed(name) && !of_balancer.split(',').any(|rate| rate == name);
+            for entry in entries.into_iter().filter(|entry| is_own(&resource, entry) && is_users(&entry.name))
             {
                 match entry.value {
                     Some(value) if !entry.is_sensitive => drop(own.insert(entry.name, value)),

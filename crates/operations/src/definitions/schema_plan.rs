@@ -175,7 +175,8 @@ pub(crate) fn has_rules(schema: &Schema) -> bool {
     lists.any(|list| list.as_array().is_some_and(|rules| !rules.is_empty()))
 }
 
-pub(super) fn are_same(a: &Schema, b: &Schema) -> bool {
+/// Whether two schemas are the same, apart from the spaces in their JSON.
+pub fn are_same(a: &Schema, b: &Schema) -> bool {
     let has_same_text = || match a.schema_type {
         SchemaType::Avro | SchemaType::Json => without_spaces(&a.text) == without_spaces(&b.text),
         _ => a.text.trim() == b.text.trim(),

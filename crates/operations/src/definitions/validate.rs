@@ -41,7 +41,10 @@ impl Plan {
                 plan.obstacles.extend(check_schemas(client, have, &plan.changes).await?);
             }
             for change in &plan.changes {
-                plan.irreversible.extend(consequence(cluster, change).await?);
+                let consequence = consequence(cluster, change).await?;
+                plan.destructive
+                    .extend(consequence.clone().filter(|_| !matches!(change, Change::AddPartitions(..))));
+                plan.irreversible.extend(consequence);
             }
             Ok(plan)
         })

@@ -1,4 +1,4 @@
-//! Groups that are behind, have lost records to retention, or do not come to rest.
+//! Groups that are behind or ahead, have lost records to retention, or do not come to rest.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 use super::Severity::{Notice, Warning};
 use super::{Finding, Patient, Report, end_of_options, names, topic_option, word};
 use crate::Error;
-use crate::lag::GroupLag;
+use crate::lag::{GroupLag, Position};
 use crate::nodes::{self, Event};
 use crate::offsets::{self, Offsets};
 use crate::time::shown_duration;
@@ -36,6 +36,7 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
     for lag in &lags {
         report.findings.extend(judge_lag(lag, patient.options.lag_ms_max));
         report.findings.extend(judge_loss(lag, &starts));
+        report.findings.extend(judge_lead(lag));
     }
     let unknown: Vec<_> = lags.iter().filter(|it| it.behind_ms().is_none()).map(|it| &it.group.id).collect();
     if !unknown.is_empty() {
@@ -111,8 +112,7 @@ pub(super) fn judge_loss(lag: &GroupLag, starts: &Offsets) -> Option<Finding> {
         counts.iter().sum::<i64>(),
         names(&partitions)
     );
-    let chosen: String =
-        partitions.iter().map(|it| format!(" {}:{}", topic_option(&it.topic), it.partition)).collect();
+    let chosen = partition_options(&partitions);
     Some(
         Finding::new(Warning, "group-overtaken", what)
             .because("They were deleted before it read them. With auto.offset.reset=latest it will skip the rest too.")
@@ -121,6 +121,25 @@ pub(super) fn judge_loss(lag: &GroupLag, starts: &Offsets) -> Option<Finding> {
             .step("and keep records for longer:")
             .run(format!("klamm config set {} retention.ms=DURATION", topic_option(topic))),
     )
+}
+
+/// The ends were read after the offsets, so a group that merely keeps up is never beyond them.
+pub(super) fn judge_lead(lag: &GroupLag) -> Option<Finding> {
+    let is_ahead =
+        |position: &&Position| position.offset.zip(position.end).is_some_and(|(offset, end)| offset > end);
+    let partitions: Vec<_> =
+        lag.positions.iter().filter(is_ahead).map(|position| &position.partition).collect();
+    let (id, chosen) = (&lag.group.id, partition_options(&partitions));
+    (!partitions.is_empty()).then(|| {
+        Finding::new(Warning, "group-ahead", format!("Group {id} has an offset beyond the end of {}", names(&partitions)))
+            .because("The log was truncated or restored, or the offset is of another cluster. Its lag shows as 0, and it may skip the records up to that offset.")
+            .step("with its consumers stopped, go on at the end, or with --to-earliest at the oldest record:")
+            .run(format!("klamm group reset-offsets{chosen} --to-latest --execute {}{}", end_of_options(id), word(id)))
+    })
+}
+
+fn partition_options(partitions: &[&TopicPartition]) -> String {
+    partitions.iter().map(|name| format!(" {}:{}", topic_option(&name.topic), name.partition)).collect()
 }
 
 /// Returns a finding for each group that has rebalanced again and again, by its id. The events are in order.

@@ -6,6 +6,7 @@
 
 mod disks;
 mod groups;
+mod operations;
 mod partitions;
 mod settings;
 mod skew;
@@ -32,7 +33,7 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
 /// The names in one sentence.
 const NAMES_MAX: usize = 5;
 
-/// The name of every check. Scripts select findings by them.
+/// The names of the first checks; [`checks`] has all. Scripts select findings by them.
 pub const CHECKS: [&str; 31] = [
     "no-controller",
     "voter-behind",
@@ -67,6 +68,22 @@ pub const CHECKS: [&str; 31] = [
     "not-examined",
 ];
 
+/// The type of [`CHECKS`] is released, so later checks stand here.
+const LATER_CHECKS: [&str; 7] = [
+    "group-ahead",
+    "broker-draining",
+    "broker-maintenance",
+    "move-stalled",
+    "restore-unfinished",
+    "switch-unfinished",
+    "topic-fenced",
+];
+
+/// Returns the name of every check.
+pub fn checks() -> Vec<&'static str> {
+    CHECKS.into_iter().chain(LATER_CHECKS).collect()
+}
+
 /// How urgent a finding is, the most urgent first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
@@ -85,7 +102,7 @@ pub enum Severity {
 pub struct Finding {
     /// How urgent it is.
     pub severity: Severity,
-    /// The name of its check; of an examination, one of [`CHECKS`].
+    /// The name of its check; of an examination, one of [`checks`].
     pub check: &'static str,
     /// The fact, without a full stop.
     pub what: String,
@@ -171,7 +188,7 @@ pub fn examine<'a>(admin: &'a Admin, options: &'a Options) -> Operation<'a, Repo
                 failed => report.missed(name, failed.ok().and_then(Result::err)),
             }
         }
-        debug_assert!(report.findings.iter().all(|finding| CHECKS.contains(&finding.check)));
+        debug_assert!(report.findings.iter().all(|finding| checks().contains(&finding.check)));
         report.findings.sort_by_key(|finding| finding.severity);
         Ok(report)
     })
@@ -237,11 +254,13 @@ async fn examine_backups(patient: &Patient<'_>) -> Result<Report, Error> {
             "backup",
             format!("The backup to {} is {}", backup.place, state.name()),
         );
+        let cause =
+            backup.problems.first().map(|problem| format!(" It reports: {problem}.")).unwrap_or_default();
         Some(
             finding
-                .because(loss)
-                .run("klamm backup status")
-                .step("mend the cause, and start klamm backup again"),
+                .because(loss + &cause)
+                .step("this names each cause, and what to do about it:")
+                .run("klamm backup status"),
         )
     });
     Ok(Report { findings: findings.collect(), unchecked: Vec::new() })
@@ -349,7 +368,7 @@ pub(crate) fn have(count: usize, noun: &str) -> String {
 }
 
 /// Returns a name as one word of a shell. Clients choose the names of groups and transactions.
-pub(crate) fn word(name: &str) -> String {
+pub fn word(name: &str) -> String {
     let is_plain = !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "._-/:".contains(c));
     if is_plain { name.to_owned() } else { format!("'{}'", name.replace('\'', "'\\''")) }
 }

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use klamm_client::{ConfigResource, Topic};
+use klamm_metadata::mirror_state::MIRROR_STATE;
 use klamm_protocol::messages::DescribeConfigsRequest;
 use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
 
 use super::Severity::{Critical, Notice, Warning};
-use super::{Finding, Patient, Report, have, names, serving, topic_option};
+use super::{Finding, Patient, Report, have, names, operations, serving, topic_option};
 use crate::Error;
 use crate::definitions::Settings;
 use crate::error::all;
@@ -27,7 +28,9 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
     let resources = picture.topics.iter().map(|topic| DescribeConfigsResource {
         resource_type: TOPIC,
         resource_name: topic.name.to_string().into(),
-        configuration_keys: Some([MIN_ISR, UNCLEAN, THROTTLED[0], THROTTLED[1]].map(Into::into).into()),
+        configuration_keys: Some(
+            [MIN_ISR, UNCLEAN, THROTTLED[0], THROTTLED[1], MIRROR_STATE].map(Into::into).into(),
+        ),
     });
     let request = DescribeConfigsRequest { resources: resources.collect(), ..Default::default() };
     let (mut topics, mut refused) = (BTreeMap::new(), Vec::new());
@@ -43,6 +46,8 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
         .unchecked
         .extend((!refused.is_empty()).then(|| format!("the settings of the topics {}", names(&refused))));
     report.findings.extend(judge_topics(picture, &topics));
+    report.findings.extend(operations::judge_restores(&topics));
+    report.findings.extend(operations::judge_switches(&topics));
     let resources: Vec<_> = serving(picture).into_iter().map(|id| ConfigResource::broker(Some(id))).collect();
     let described =
         async { all(admin.describe_configs(&resources, false).await?, |it| format!("broker {}", it.name)) };
@@ -53,6 +58,9 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
             });
             let brokers = brokers.collect();
             report.findings.extend(judge_brokers(picture, &brokers));
+            report.findings.extend(operations::judge_drains(picture, &brokers));
+            report.findings.extend(operations::judge_maintenance(&brokers));
+            report.findings.extend(operations::judge_moves(picture, &patient.directories, &topics, &brokers));
             // The advice would take the throttle off a running move.
             report
                 .findings

@@ -73,7 +73,7 @@ fn settings(resources: &[(&str, &str)]) -> BTreeMap<String, Settings> {
 fn checks(findings: impl IntoIterator<Item = Finding>) -> Vec<&'static str> {
     let check = |it: Finding| {
         assert!(
-            CHECKS.contains(&it.check)
+            super::checks().contains(&it.check)
                 && it.why.ends_with('.')
                 && it.mend.iter().any(|line| line.contains("klamm ")),
             "{it:?}"
@@ -268,5 +268,67 @@ fn the_guide_has_a_paragraph_for_each_alert_and_a_row_for_each_check() {
         .unwrap()
         .lines()
         .filter_map(|line| line.strip_prefix("| `")?.split('`').next());
-    assert_eq!(rows.collect::<Vec<_>>(), CHECKS);
+    assert_eq!(rows.collect::<Vec<_>>(), super::checks());
+}
+
+#[test]
+fn a_group_beyond_the_end_is_reported() {
+    let ahead = |offset| {
+        let position = Position::new(TopicPartition::new("t", 0), Some(offset), Some(10), Some(0));
+        let (protocol_type, state, kind) = Default::default();
+        let group = GroupListing { id: "g".into(), protocol_type, state, kind, coordinator: 1 };
+        checks(groups::judge_lead(&GroupLag { group, positions: vec![position], error: None }))
+    };
+    assert_eq!([ahead(10), ahead(11)], [vec![], vec!["group-ahead"]]);
+}
+
+#[test]
+fn a_move_is_reported_if_its_throttle_or_its_target_keeps_it_from_ending() {
+    let judge = |fenced: &[i32], list: &str, rate: u64| {
+        let mut picture = cluster(fenced, &[("t", &[1, 3], &[1])]);
+        let moving = klamm_client::Reassignment { replicas: vec![3, 1], adding: vec![3], removing: vec![1] };
+        picture.expectations.moves.insert(TopicPartition::new("t", 0), moving);
+        let directories = [(1, vec![directory(&[("t", 0, 20_000_000)])])].into();
+        let topics = settings(&[("t", &format!("follower.replication.throttled.replicas={list}"))]);
+        let brokers = settings(&[("3", &format!("follower.replication.throttled.rate={rate}"))]);
+        checks(operations::judge_moves(&picture, &directories, &topics, &brokers))
+    };
+    assert_eq!([judge(&[], "0:3", 1), judge(&[3], "", 1_000)], [["move-stalled"]; 2]);
+    assert!(judge(&[], "0:3", 1_000).is_empty() && judge(&[], "1:3", 1).is_empty());
+}
+
+#[test]
+fn a_drain_is_reported_until_it_has_ended() {
+    let judge = |list: &str| {
+        let brokers = settings(&[("1", &format!("klamm.balance.draining.brokers={list}"))]);
+        operations::judge_drains(&cluster(&[], &[("t", &[3], &[3])]), &brokers)
+    };
+    assert!(judge("").is_empty());
+    let found = judge("3:1000,9");
+    assert_eq!(found[0].what, "Broker 3 is being decommissioned, and holds replicas: 1");
+    assert_eq!(found[1].mend, ["klamm broker decommission 9 --cancel"]);
+    assert_eq!(checks(found), ["broker-draining"; 2]);
+}
+
+#[test]
+fn a_restore_that_has_not_ended_is_told_from_a_mirror() {
+    use klamm_metadata::mirror_state::{MIRROR_STATE, MirrorRole, MirrorState, RESTORE_PEER};
+
+    let judge = |role, peer: &str| {
+        let state = MirrorState {
+            role,
+            epoch: 0,
+            peer_topic_id: Uuid::ZERO,
+            peer_cluster_id: peer.to_owned(),
+            peer_alias: "backup-east".to_owned(),
+        };
+        let topics = [("t".to_owned(), [(MIRROR_STATE.to_owned(), state.to_string())].into())].into();
+        checks(operations::judge_restores(&topics).into_iter().chain(operations::judge_switches(&topics)))
+    };
+    assert_eq!(judge(MirrorRole::Copy, RESTORE_PEER), ["restore-unfinished"]);
+    assert!(
+        judge(MirrorRole::Promoted, RESTORE_PEER).is_empty() && judge(MirrorRole::Copy, "east").is_empty()
+    );
+    assert_eq!(judge(MirrorRole::Promoting, "east"), ["switch-unfinished"]);
+    assert_eq!(judge(MirrorRole::Fenced, "east"), ["topic-fenced"]);
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::{StreamExt, stream};
-use klamm_client::unstable::{FetchFrom, fetch_one};
+use klamm_client::unstable::{AbortedRun, Fetch, FetchFrom, fetch_one};
 use klamm_client::{Admin, IsolationLevel, OffsetSpec, Topic, TopicPartition};
 use klamm_protocol::ErrorCode;
 use klamm_records::{AnyBatch, DecompressLimits, any_batches};
@@ -20,6 +20,8 @@ const FETCHES_IN_FLIGHT_MAX: usize = 8;
 const FETCHES_MAX: usize = 8;
 /// A broker sends the first batch whole, however large it is.
 const FETCH_BYTES: i32 = 4096;
+/// Aborted records are skipped in larger steps.
+const TRANSACTIONS_BYTES: i32 = 256 << 10;
 const FETCH_WAIT_MS: i32 = 500;
 const DECOMPRESSED: DecompressLimits =
     DecompressLimits { record_bytes_max: 8 << 20, batch_bytes_max: 8 << 20 };
@@ -79,17 +81,40 @@ async fn age_ms(
             offset = *starts.get(partition)?;
             continue;
         }
-        if let Some(timestamp) = first_timestamp(&fetched.ok()?.bytes, &mut offset) {
+        let (mut bytes, mut aborted) = (fetched.ok()?.bytes, Vec::new());
+        // No consumer commits behind aborted records, so they would look like a lag that never ends.
+        if klamm_records::batches(&bytes).flatten().any(|batch| batch.header().attributes.is_transactional())
+        {
+            let committed =
+                Fetch { is_committed_only: true, ..Fetch::new(vec![from], TRANSACTIONS_BYTES, 0) };
+            let mut fetched = committed.send(&connection, Vec::new()).await.ok()?;
+            // An open transaction gives no batches here, and counts.
+            if let Some(answer) = fetched.partitions.pop().filter(|answer| !answer.batches.is_empty()) {
+                (bytes, aborted) = (fetched.batches(&answer).to_vec(), answer.aborted);
+            }
+        }
+        if let Some(timestamp) = first_timestamp(&bytes, aborted, &mut offset) {
             return (timestamp >= 0).then(|| now_ms.saturating_sub(timestamp).max(0));
         }
     }
     None
 }
 
-/// Returns the timestamp of the first record from `offset` on. Without one, `offset` moves behind the batches.
-fn first_timestamp(bytes: &[u8], offset: &mut i64) -> Option<i64> {
+/// Returns the timestamp of the first record from `offset` on that is not aborted. Without one, `offset` moves behind
+/// the batches.
+fn first_timestamp(bytes: &[u8], mut aborted: Vec<AbortedRun>, offset: &mut i64) -> Option<i64> {
     for batch in any_batches(bytes).map_while(Result::ok) {
-        let is_marker = matches!(&batch, AnyBatch::V2(batch) if batch.header().attributes.is_control());
+        let header = if let AnyBatch::V2(batch) = &batch { Some(*batch.header()) } else { None };
+        let is_marker = header.is_some_and(|header| header.attributes.is_control());
+        let is_in = |run: &AbortedRun| {
+            header.is_some_and(|header| {
+                header.attributes.is_transactional()
+                    && header.producer_id == run.producer_id
+                    && run.first_offset <= header.base_offset
+            })
+        };
+        let is_skipped = is_marker || aborted.iter().any(is_in);
+        aborted.retain(|run| !is_marker || !is_in(run));
         let found = || {
             let mut records = batch.records(DECOMPRESSED)?;
             while let Some(record) = records.next_record()? {
@@ -100,7 +125,7 @@ fn first_timestamp(bytes: &[u8], offset: &mut i64) -> Option<i64> {
             Ok::<_, klamm_records::RecordError>(None)
         };
         // A batch that is too large to unpack counts with its newest record.
-        if !is_marker && let Some(timestamp) = found().unwrap_or(Some(batch.max_timestamp())) {
+        if !is_skipped && let Some(timestamp) = found().unwrap_or(Some(batch.max_timestamp())) {
             return Some(timestamp);
         }
         *offset = batch.last_offset().saturating_add(1).max(*offset);
@@ -125,7 +150,7 @@ mod tests {
         let bytes = [builder.build(), marker.into_bytes()].concat();
         for (from, expected) in [(5, (Some(100), 5)), (11, (Some(200), 11)), (13, (None, 14))] {
             let mut offset = from;
-            assert_eq!((first_timestamp(&bytes, &mut offset), offset), expected);
+            assert_eq!((first_timestamp(&bytes, Vec::new(), &mut offset), offset), expected);
         }
     }
 }

@@ -8,6 +8,7 @@
 //! | [`DescribeNodeRequest`] | one of the [`facts`] that only a node itself knows | DescribeConfigs on the cluster |
 //! | [`DescribeScramKeysRequest`] | the stored keys of all SCRAM users, for a backup | DescribeConfigs and Alter on the cluster |
 //! | [`AlterScramKeysRequest`] | stores such keys, for a restore | Alter on the cluster |
+//! | [`HoldCommitsRequest`] | delays the commits of transactions for a moment, so that a backup finds a cut between them | Alter on the cluster |
 //!
 //! A node offers them in ApiVersions, but only to a client whose software is named [`SOFTWARE_NAME`]. So other
 //! clients, tools and nodes get the answer that Apache Kafka gives. A client that is offered no extension uses
@@ -38,6 +39,8 @@ pub mod facts {
     pub const CLIENTS: &str = "clients";
     /// The node's troubles, disks and certificates.
     pub const CONDITION: &str = "condition";
+    /// What the balancer beside this broker is doing; `null` if none runs there.
+    pub const BALANCER: &str = "balancer";
 }
 
 impl ApiKey {

@@ -3,6 +3,7 @@
 
 pub(crate) mod record;
 mod replay;
+pub(crate) mod replayed;
 pub(crate) mod subject;
 
 use std::collections::BTreeMap;

@@ -3,7 +3,9 @@
 //! - `markers` sends the markers that end transactions, and `marker_writes` writes them where they arrive.
 //! - `membership` makes sure that a partition belongs to a transaction before it takes the first record of
 //!   it.
+//! - `hold` delays commits for a backup.
 
+pub(crate) mod hold;
 pub(crate) mod marker_writes;
 pub(crate) mod markers;
 pub(crate) mod membership;

@@ -86,6 +86,11 @@ pub(crate) enum AppendError {
         "the topic is a read-only copy from cluster {source_alias}; write there, or run `klamm mirror promote`"
     )]
     ReadOnlyCopy { source_alias: String },
+    /// Only a restore writes to the topic.
+    #[error(
+        "the topic is read-only until its restore has ended; if that was interrupted, repeat `klamm restore`"
+    )]
+    BeingRestored,
     /// The topic's exact mirror is promoted, or about to be.
     #[error("the topic is fenced for a fail-over to cluster {target_alias}; write there")]
     FailedOver { target_alias: String },
@@ -101,7 +106,9 @@ impl AppendError {
             Self::NotLeader { .. } | Self::Replaced | Self::Log(E::Fenced { .. }) => {
                 ErrorCode::NOT_LEADER_OR_FOLLOWER
             }
-            Self::ReadOnlyCopy { .. } | Self::FailedOver { .. } => ErrorCode::POLICY_VIOLATION,
+            Self::ReadOnlyCopy { .. } | Self::BeingRestored | Self::FailedOver { .. } => {
+                ErrorCode::POLICY_VIOLATION
+            }
             Self::NotEnoughReplicas => ErrorCode::NOT_ENOUGH_REPLICAS,
             Self::Log(E::Storage(_) | E::Closed) => ErrorCode::KAFKA_STORAGE_ERROR,
             Self::Log(E::TooLarge { .. }) => ErrorCode::RECORD_LIST_TOO_LARGE,

@@ -44,9 +44,10 @@ impl Partition {
         let settings = self.settings.load();
         let Some(state) = &settings.mirror else { return Ok(()) };
         match state.role {
-            role if role.is_mirrored() => {
-                Err(AppendError::ReadOnlyCopy { source_alias: state.peer_alias.clone() })
-            }
+            role if role.is_mirrored() => Err(match state.is_being_restored() {
+                true => AppendError::BeingRestored,
+                false => AppendError::ReadOnlyCopy { source_alias: state.peer_alias.clone() },
+            }),
             MirrorRole::Fenced if !is_marker => {
                 Err(AppendError::FailedOver { target_alias: state.peer_alias.clone() })
             }

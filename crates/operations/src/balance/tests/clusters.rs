@@ -34,6 +34,7 @@ pub(super) fn add(picture: &mut Picture, brokers: &[i32], bytes: u64, traffic: u
         leader: brokers.first().copied(),
         bytes,
         traffic,
+        reads: 0,
         is_moving: false,
     });
     for &broker in brokers {

@@ -173,3 +173,27 @@ fn a_move_right_after_a_plan_is_a_users_unless_it_empties_a_broker_that_leaves()
         assert_eq!(memory.placed_by_hand.len(), held);
     }
 }
+
+#[test]
+fn leaders_that_consumers_read_much_from_are_spread() {
+    let mut picture = cluster(2, 0, 1);
+    [[0, 1], [0, 1], [1, 0], [1, 0]].iter().for_each(|brokers| add(&mut picture, brokers, MIB, 0));
+    assert!(Plan::of(&picture, &Options::default()).steps.is_empty());
+    let (mut meter, began) = (Meter::default(), Instant::now());
+    for seconds in [0, 10] {
+        let read = |index: usize| ((picture.partitions[index].name.clone(), 0), seconds * 50 * MIB);
+        let totals = [read(0), read(1)].into();
+        meter.measure_reads(
+            &mut picture,
+            totals,
+            began + Duration::from_secs(seconds),
+            Duration::from_secs(5),
+        );
+    }
+    let plan = Plan::of(&picture, &Options::default());
+    assert_eq!(
+        plan.brokers.iter().map(|broker| broker.after.leader_traffic).collect::<Vec<_>>(),
+        [50 * MIB; 2]
+    );
+    assert_eq!(plan.copied_bytes(), 0);
+}

@@ -7,6 +7,33 @@ mod parse;
 mod tree;
 mod write;
 
+use super::Definitions;
+
+const PROTECT_RECORDS: &str = "protect-records";
+
+/// The content of a file.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct File {
+    /// Its definitions.
+    pub definitions: Definitions,
+    /// Whether a plan with a [destructive](super::Plan::destructive) change is to be refused.
+    pub protects_records: bool,
+}
+
+impl File {
+    /// Returns a file that protects records, as an export does.
+    pub fn protecting(definitions: Definitions) -> Self {
+        Self { definitions, protects_records: true }
+    }
+
+    /// Returns the text.
+    pub fn to_yaml(&self) -> String {
+        let key = if self.protects_records { format!("{PROTECT_RECORDS}: true\n") } else { String::new() };
+        key + &self.definitions.to_yaml()
+    }
+}
+
 /// A fault in a file of definitions.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: {problem}")]

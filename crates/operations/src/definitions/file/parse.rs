@@ -8,13 +8,14 @@ use klamm_config::setting::Scope;
 use klamm_config::{Name, classify, table};
 use klamm_registry::{Reference, Schema, SchemaType};
 
+use super::super::read::IN_FLIGHT;
 use super::super::registry::{JSON_FIELDS, MODE, TEXT_FIELDS};
 use super::super::{
     ALL_BROKERS, AclEntry, Definitions, Quota, Schemas, Settings, Subject, TopicDefinition, Version,
     is_managed, word,
 };
-use super::Result;
 use super::tree::{self, Node};
+use super::{File, PROTECT_RECORDS, Result};
 use crate::units::{QUOTAS, parse_quota, without_unit};
 
 const PARTS: [&str; 7] = ["topics", "brokers", "groups", "client-metrics", "acls", "quotas", "schemas"];
@@ -25,16 +26,25 @@ const CLUSTER_NAME: &str = "kafka-cluster";
 type Loader<'l> = &'l dyn Fn(&str) -> io::Result<String>;
 
 impl Definitions {
+    /// Reads the definitions of a file. [`File::parse`] also returns its key `protect-records`.
+    pub fn parse(text: &str, load: &dyn Fn(&str) -> io::Result<String>) -> Result<Self> {
+        File::parse(text, load).map(|file| file.definitions)
+    }
+}
+
+impl File {
     /// Reads the text of a file. `load` returns the schemas that stand in files of their own.
     pub fn parse(text: &str, load: &dyn Fn(&str) -> io::Result<String>) -> Result<Self> {
         let document = tree::read(text)?;
-        let parts = document.fields(&PARTS)?;
+        let mut parts = document.fields(&[&PARTS[..], &[PROTECT_RECORDS]].concat())?;
+        let protects_records =
+            parts.remove(PROTECT_RECORDS).map(|node| node.flag()).transpose()?.unwrap_or(false);
         if parts.is_empty() {
             return Err(document.error(format!("the file defines nothing; expected {}", PARTS.join(", "))));
         }
         let resources =
             |part: &str, scope| parts.get(part).map(|node| named(node, |name, it| resource(scope, name, it)));
-        Ok(Self {
+        let definitions = Definitions {
             topics: parts.get("topics").map(|node| named(node, topic)).transpose()?,
             brokers: resources("brokers", Scope::Broker).transpose()?,
             groups: resources("groups", Scope::Group).transpose()?,
@@ -43,7 +53,8 @@ impl Definitions {
             quotas: parts.get("quotas").map(|node| quotas(node)).transpose()?,
             schemas: parts.get("schemas").map(|node| schemas(node, load)).transpose()?,
             unread: Vec::new(),
-        })
+        };
+        Ok(Self { definitions, protects_records })
     }
 }
 
@@ -83,8 +94,11 @@ fn settings(scope: Scope, node: &Node) -> Result<Settings> {
             Name::OfListener(setting) if scope == Scope::Broker => Some(setting),
             _ => table::find(scope, name),
         };
-        if !is_managed(name) {
-            return Err(node.error(format!("{name} belongs to a running move or mirror; leave it out")));
+        // Earlier releases exported this one during a wave. A plan leaves it out.
+        if !is_managed(name) && name != IN_FLIGHT {
+            return Err(
+                node.error(format!("{name} belongs to a running move, drain or mirror; leave it out"))
+            );
         }
         if known.is_some_and(|setting| setting.is_sensitive()) {
             return Err(

@@ -86,6 +86,8 @@ CERTIFICATES = "klamm_certificate_expiry_seconds"
 watched.remove(CERTIFICATES)
 # No Connect worker runs here. The tests of change capture read its metrics.
 watched = [name for name in watched if not name.startswith("kafka_connect_")]
+# No backup runs here either. The tests of backups read this metric.
+watched.remove("klamm_backup_state")
 page = build_opener(ProxyHandler({})).open(f"http://{targets[0]}/metrics").read().decode()
 expect("the metric of certificates", f"# TYPE {CERTIFICATES} gauge\n" in page, True)
 for text in pushed + shown + watched:

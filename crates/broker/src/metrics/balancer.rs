@@ -1,0 +1,36 @@
+//! The balancer beside this broker, and the brokers that are being drained or are in maintenance.
+
+use klamm_metadata::broker_modes::{DRAINING, MAINTENANCE, brokers_in};
+use serde_json::{Value, json};
+
+use super::exposition::{Kind, Page};
+use crate::metrics::Metrics;
+
+pub(super) fn write(page: &mut Page, metrics: &Metrics) {
+    let node = metrics.node();
+    let status = node.balancer().lock().clone().unwrap_or_default();
+    page.gauge("klamm_balancer_steps_left", "Steps that the balancer's plan has left.", status.steps_left);
+    page.gauge("klamm_balancer_bytes_left", "Bytes that they have yet to copy.", status.bytes_left);
+    page.counter("klamm_balancer_steps_total", "Steps of the waves that have ended.", status.steps_total);
+    let help = "1 while the balancer's last look at the cluster has failed.";
+    page.gauge("klamm_balancer_failing", help, u8::from(!status.failure.is_empty()));
+    let mut family = page.family("klamm_broker_mode", Kind::Gauge, "1 while this broker is in the mode.");
+    for (mode, list) in [("draining", DRAINING), ("maintenance", MAINTENANCE)] {
+        family.sample(&[("mode", mode)], u8::from(brokers_in(&node.image(), list).contains(&node.node_id())));
+    }
+}
+
+pub(super) fn fact(metrics: &Metrics) -> Value {
+    let Some(status) = metrics.node().balancer().lock().clone() else { return Value::Null };
+    let controller_id = metrics.replicas().controller_client().handle().leader_id();
+    json!({
+        "is_in_charge": metrics.node().is_in_charge_of_balance(controller_id),
+        "plan": status.plan,
+        "steps_left": status.steps_left,
+        "bytes_left": status.bytes_left,
+        "steps_total": status.steps_total,
+        "failure": status.failure,
+        "notes": status.notes,
+        "looked_at_ms": status.looked_at_ms,
+    })
+}
