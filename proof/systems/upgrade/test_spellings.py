@@ -136,7 +136,7 @@ class Spellings(Case):
         for command, klamm in BINARIES.items():
             self.sh(f"klamm topic create {command} --replica-assignment 1,1,1,1,1,1 -b {broker}")
             write(broker, command, ["moved"], partition=0)
-            self.assertRegex(self.sh(f"{klamm} cluster balance --watch 0s --execute -b {broker}"), r"(?i)wave|mov")
+            self.assertRegex(self.sh(f"{klamm} cluster balance --watch 0s --execute -b {broker}"), "All steps are done")
             self.assertEqual(values(broker, command), ["moved"])
             until(lambda: "throttled" not in self.sh(f"klamm config describe --cluster -b {broker}"), what="no rates")
 
@@ -162,9 +162,11 @@ class Spellings(Case):
             return found
 
         for left_by, cleaned_by in [("old", "new"), ("new", "old")]:
-            self.assertEqual(OWN_RATES in interrupt(left_by, f"by-{left_by}"), left_by == "new")
+            names = set(re.findall(r"(?m)^[\w.]+", interrupt(left_by, f"by-{left_by}")))
+            self.assertEqual((names >= set(RATES), OWN_RATES in names), (True, left_by == "new"))
             self.sh(f"{BINARIES[cleaned_by]} cluster balance --watch 0s --execute -b {broker}")
-            until(lambda: not any(rate in self.sh(settings) for rate in RATES), what="no rates")
+            # The last release leaves the record, whose value names the rates.
+            until(lambda: not set(RATES) & set(re.findall(r"(?m)^[\w.]+", self.sh(settings))), what="no rates")
         self.sh(f"klamm cluster balance --watch 0s --execute -b {broker}")
 
         self.sh(f"klamm config set --cluster {RATES[0]}=900000557 -b {broker}")
