@@ -24,6 +24,7 @@ pub mod lag;
 pub mod migration;
 pub mod mirrors;
 pub mod moves;
+mod names;
 pub mod nodes;
 pub mod offsets;
 pub mod placement;

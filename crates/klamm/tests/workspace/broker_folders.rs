@@ -16,6 +16,7 @@ const ORDER: &[&str] = &[
     "open_connections",
     "events",
     "condition",
+    "balancer_status",
     "response",
     "node",
     "peers",

@@ -74,11 +74,12 @@ const PROGRAMS: &[(&str, &[&str])] = &[
         &["formats", "operations", "filter", "connect-api", "registry", "client", "net", "http", "security"],
     ),
     ("exact", &["client", "net"]),
-    ("backup", &["exact", "operations", "remote", "client", "log"]),
+    ("backup", &["exact", "operations", "registry", "remote", "client", "log"]),
     ("mirror", &["exact", "connect", "connect-api", "client", "net"]),
     (
         "klamm",
         &[
+            "embedded",
             "node",
             "backup",
             "broker",

@@ -244,6 +244,12 @@ impl Overseer for OnHost<'_> {
                 && (is_urgent || drains.keys().all(|id| self.planned_drains.contains_key(id)))
     }
 
+    fn adopted(&mut self, steps: usize) {
+        (self.work.plan, self.work.steps_left) =
+            ("finish the wave of an earlier balancer".to_owned(), steps as u64);
+        self.host.publish(self.work);
+    }
+
     fn advanced(&mut self, steps: usize, bytes: u64) {
         let steps_left = self.work.steps_left.saturating_sub(steps as u64);
         let bytes_left = self.work.bytes_left.saturating_sub(bytes);

@@ -15,7 +15,7 @@ use super::execution::{Order, Overseer, choose_wave, finish_leftovers, fits};
 use super::picture::Partition;
 use super::wave::Wave;
 use super::{Options, Picture, Plan, State, Status, Step, modes, set_excluded, settings};
-use crate::doctor::names;
+use crate::names::names;
 use crate::{Error, Operation, health};
 
 /// What a broker still holds, and what keeps it there.

@@ -28,6 +28,8 @@ pub(super) trait Overseer: Send + Sync {
     fn wants(&self, _step: &Step) -> bool {
         true
     }
+    /// It has taken over the wave of an earlier balancer.
+    fn adopted(&mut self, _steps: usize) {}
     /// The node of the continuous mode.
     fn node(&self) -> Option<i32>;
     fn excludes(&self, broker: i32) -> bool;
@@ -160,6 +162,7 @@ pub(super) async fn finish_leftovers(admin: &Admin, overseer: &mut dyn Overseer)
     if steps.is_empty() {
         return marked.remove(admin).await;
     }
+    overseer.adopted(steps.len());
     Wave::new(admin, steps).run(overseer, true).await?;
     Marked::find(admin).await?.remove(admin).await
 }

@@ -23,6 +23,7 @@ use tokio::time::timeout;
 
 use crate::backups::{self, State};
 use crate::health::{self, Expectations, Picture};
+use crate::names::names;
 use crate::nodes::Answers;
 use crate::{Error, Operation, time};
 
@@ -30,9 +31,6 @@ use crate::{Error, Operation, time};
 const EXAMINATION_TIME_MAX: Duration = Duration::from_secs(30);
 /// The time for one request that a hanging node, or a quorum without a leader, would never answer.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
-/// The names in one sentence.
-const NAMES_MAX: usize = 5;
-
 /// The names of the first checks; [`checks`] has all. Scripts select findings by them.
 pub const CHECKS: [&str; 31] = [
     "no-controller",
@@ -351,15 +349,6 @@ fn is_withheld(error: &Error) -> bool {
 
 fn serving(picture: &Picture) -> Vec<i32> {
     picture.cluster.brokers.iter().filter(|node| !node.is_fenced).map(|node| node.broker.id).collect()
-}
-
-/// Returns the first names, and the number of the others.
-pub(crate) fn names(items: &[impl ToString]) -> String {
-    let first: Vec<_> = items.iter().take(NAMES_MAX).map(ToString::to_string).collect();
-    match items.len().saturating_sub(NAMES_MAX) {
-        0 => first.join(", "),
-        rest => format!("{} and {rest} more", first.join(", ")),
-    }
 }
 
 /// Returns `1 topic has` or `2 topics have`.

@@ -8,7 +8,8 @@ use klamm_config::{Name, classify, table};
 use super::{Inventory, SCHEMAS_TOPIC, Way};
 use crate::definitions::{ALL_BROKERS, has_rules};
 use crate::doctor::Severity::{Critical, Notice, Warning};
-use crate::doctor::{Finding, Report, have, names, word};
+use crate::doctor::{Finding, Report, have, word};
+use crate::names::names;
 
 /// The packages of the classes that come with Kafka. Klamm has their behaviour built in.
 const KAFKAS_OWN: [&str; 2] = ["org.apache.kafka.", "kafka."];

@@ -7,7 +7,8 @@ use klamm_metadata::mirror_state::MirrorState;
 use super::{Inventory, SCHEMAS_TOPIC, SOURCE_ALIAS};
 use crate::definitions::{ALL_BROKERS, Definitions};
 use crate::doctor::Severity::{Critical, Warning};
-use crate::doctor::{Finding, end_of_options, have, names, word};
+use crate::doctor::{Finding, end_of_options, have, word};
+use crate::names::names;
 use crate::units::shown_bytes;
 
 /// The settings of brokers that clients notice, and that no copy of a topic carries.
