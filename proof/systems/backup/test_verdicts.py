@@ -67,6 +67,12 @@ class Verdicts(Case):
         self.assertIn("--anew", self.sh(f"{ONCE} 2>&1", 1))
         self.sh(f"{ONCE} --anew; {ONCE}; klamm backup drill --from backup")
 
+    def test_a_wrong_clock_shows_in_the_status(self):
+        self.start("node")
+        self.sh(f"klamm topic create a; {ONCE}")
+        self.sh(f"faketime -f +2h {ONCE}", 1)
+        self.assertIn("ahead of the controller", self.sh("klamm backup status", 1))
+
     def test_a_second_restore_revives_no_right(self):
         rights = AUTHORIZER | {"super.users": "User:ANONYMOUS"}
         self.start("old", rights)

@@ -112,3 +112,13 @@ class Drains(Case):
         self.processes[2].end()
         self.sh("klamm broker decommission 2 --execute")
         self.assertEqual(self.status()["maintenance"], [])
+
+    def test_a_backup_during_a_drain_keeps_the_number_of_replicas(self):
+        self.start("node", 3, {})
+        self.sh("klamm topic create t --replica-assignment 3:1")
+        write(self.broker, "t", [os.urandom(200_000).hex() for _ in range(20)])
+        self.drain(3, "--throttle", "1000")
+        becomes(lambda: [len(partition.replicas) for partition in self.partitions()], [3])
+        self.sh("klamm backup --to backup --once; klamm restore --from backup --topic t=copy --execute")
+        topics = AdminClient({"bootstrap.servers": self.broker}).list_topics(timeout=90).topics
+        self.assertEqual([len(topics[name].partitions[0].replicas) for name in ["t", "copy"]], [3, 2])
