@@ -74,9 +74,12 @@ impl Decommission {
             if !was_draining && brokers.is_ok_and(|all| all.iter().all(|node| node.broker.id != id)) {
                 return Err(Error::NoSuchBroker(id).into());
             }
-            return say(format!("broker {id} is not being decommissioned, and takes replicas"));
+            return say(format!(
+                "broker {id} is not being decommissioned, and takes replicas unless it is cordoned"
+            ));
         }
         let remainder = Remainder::of(&admin, id).await?;
+        remainder.warnings.iter().for_each(|warning| note(warning));
         if !self.execute {
             return self.show_plan(&admin, remainder).await;
         }
@@ -136,6 +139,14 @@ impl Decommission {
         // The next broker with this id must not begin in maintenance.
         if let Err(error) = maintenance::end(admin, id).await {
             note(&format!("cannot tell whether broker {id} still counts as in maintenance: {error}"));
+        }
+        if admin.describe_quorum().await.is_ok_and(|quorum| quorum.voters.iter().any(|voter| voter.id == id))
+        {
+            note(&format!(
+                "node {id} is still a voter, and the cluster is not healthy without it; run klamm quorum \
+                 remove-voter {id}, or, in a static quorum, start it with process.roles=controller and only the \
+                 controller's listener"
+            ));
         }
         say(format!("broker {id} is unregistered"))
     }

@@ -26,10 +26,12 @@ if grep draining exported; then exit 1; fi
 { klamm doctor || true; } | grep 'Broker 3 is being decommissioned'
 { klamm broker decommission 2 2>&1 || true; } | grep 'add a broker'
 
-# The advice is taken back when a new topic lands on the broker.
-klamm topic create late --replica-assignment 3
+# The advice is taken back when a new topic lands on the broker. The cluster would move a replica away between two
+# looks of the command, so this one has no place to go to.
+klamm topic create late --replica-assignment 3:1:2
+until grep 'has got replicas again' said; do kill -0 $drain; sleep 0.1; done
+klamm topic delete late
 advised_to_stop 2
-grep 'has got replicas again' said
 kill $last
 wait $drain
 grep 'broker 3 is unregistered' said

@@ -30,6 +30,8 @@ pub struct Remainder {
     pub obstacles: Vec<String>,
     /// A sentence for each reason why some cannot move yet.
     pub waits: Vec<String>,
+    /// A sentence for each thing that is worse afterwards, or outlives the broker.
+    pub warnings: Vec<String>,
 }
 
 /// The drain of one broker.
@@ -257,7 +259,31 @@ pub(super) fn plan(picture: &Picture, mut options: Options, broker: i32) -> Resu
             _ => remainder.obstacles.push(sentence),
         }
     }
+    remainder.warnings = warnings(picture, &plan, broker);
     Ok((plan, remainder))
+}
+
+fn warnings(picture: &Picture, plan: &Plan, broker: i32) -> Vec<String> {
+    let racks = |brokers: &[i32]| {
+        let racks = brokers.iter().filter_map(|id| picture.brokers.get(id)).map(|found| &found.rack);
+        racks.collect::<BTreeSet<_>>().len()
+    };
+    let narrowed = plan.steps.iter().filter(|step| racks(&step.after) < racks(&step.before));
+    let narrowed: Vec<_> = narrowed.map(|step| &step.partition).collect();
+    let mut warnings = Vec::new();
+    if !narrowed.is_empty() {
+        warnings.push(format!(
+            "{}: the replicas end in fewer racks, because no broker of another rack can take one",
+            names(&narrowed)
+        ));
+    }
+    if picture.brokers.get(&broker).is_some_and(|found| found.state == State::Cordoned) {
+        warnings.push(format!(
+            "the cordon stays with the id {broker}; a later broker with that id takes replicas only once its \
+             cordoned.log.dirs is removed"
+        ));
+    }
+    warnings
 }
 
 fn hindrance(partition: &Partition, plan: &Plan, leaving: i32) -> Hindrance {
@@ -290,11 +316,11 @@ impl Hindrance {
             Self::SilentLeader => "the leader has not listed its replica".to_owned(),
             Self::NoLeader => "no replica in sync serves, so there is nothing to copy from; start one".to_owned(),
             Self::TooFewBrokers => {
-                "every broker that serves, and is not excluded or draining, has a replica already; add a broker, \
+                "every broker that serves, and is not excluded, cordoned or draining, has a replica already; add a broker, \
                  or lower the number of replicas"
                     .to_owned()
             }
-            Self::Cordoned(id) => format!("the controller refuses a move while broker {id} is cordoned"),
+            Self::Cordoned(id) => format!("the controller refuses a move while broker {id} is cordoned; remove its cordoned.log.dirs"),
             Self::Unregistered(id) => format!("a replica is on broker {id}, which is not registered; reassign it"),
             Self::NoRoom => format!(
                 "no other broker has room below {disk_percent_max} % of its disk; see klamm.balance.disk.max.percent"

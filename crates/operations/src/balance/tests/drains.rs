@@ -110,3 +110,13 @@ fn a_voter_is_needed_unless_a_majority_keeps_up_without_it() {
     assert!(needs(&[now, now], 2) && !needs(&[now, now, now], 3));
     assert!(needs(&[now, now, long_ago], 2) && !needs(&[now, now, long_ago], 3));
 }
+
+#[test]
+fn a_lost_rack_and_a_cordon_that_outlives_its_broker_are_named() {
+    let mut picture = cluster(3, 2, 1);
+    add(&mut picture, &[1, 0], MIB, 0);
+    assert!(drain(&picture, Options::default(), 0).1.warnings.is_empty());
+    picture.brokers.get_mut(&1).unwrap().state = State::Cordoned;
+    let warnings = drain(&picture, Options::default(), 1).1.warnings;
+    assert!(warnings[0].contains("fewer racks") && warnings[1].contains("cordon"), "{warnings:?}");
+}
