@@ -56,7 +56,7 @@ class Speed(Case):
             offsets = [self.sh(f"klamm topic offsets t -b {it}") for it in (source, target)]
             self.assertEqual(*offsets)
             self.stop()
-            self.sh("rm -r backup new1-data")
+            self.sh(f"klamm backup retire backup -b {source}; rm -r backup new1-data")
         self.nodes = [old]
         self.stop()
         shutil.rmtree(self.folder / "old1-data")
