@@ -1,4 +1,4 @@
-//! What the balancer beside a broker says of itself. The node shows it in its facts and its metrics.
+//! The status of the balancer beside a broker. The node shows it in its facts and its metrics.
 
 /// The present work of a balancer, and its totals since the node's start.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -8,7 +8,7 @@ use crate::Moment;
 use crate::cluster::abridged;
 use crate::limits::TIMESTAMP_SLACK_MS;
 
-/// Where a partition ends beyond the restore point.
+/// The end of a partition beyond the restore point.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Cut {
     /// Before the first record with a later timestamp.

@@ -24,7 +24,7 @@ pub(super) struct Ledger {
 
 impl Ledger {
     /// Marks an empty place as this cluster's, or goes on with the backup that it holds. Only a backup that
-    /// copies everything anew goes on after its newest manifest was lost.
+    /// copies everything again goes on after its newest manifest was lost.
     pub(super) async fn open(store: Store, cluster_id: &str, is_anew: bool) -> Result<Self, Error> {
         let (place, marker) = (&store.place, store.marker(cluster_id));
         // The marker goes first, so that a wrong key is named as such and not as damage.

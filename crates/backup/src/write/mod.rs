@@ -71,7 +71,7 @@ pub struct Round {
     pub copied_bytes: u64,
     /// Sentences that name the parts that the cluster does not show.
     pub unread: Vec<String>,
-    /// What the point lacks, and the gaps of earlier rounds that nobody has accepted. The backup is failing unless
+    /// The parts that the point lacks, and the earlier gaps that nobody has accepted. The backup is failing unless
     /// this is empty.
     pub problems: Vec<String>,
 }

@@ -127,7 +127,7 @@ impl Manifest {
             point.1 = point.1.min(now_ms);
         }
         for log in self.topics.values_mut().flat_map(|topic| &mut topic.partitions) {
-            // Nobody knows how long ago these were, so a compacted partition is copied anew.
+            // Nobody knows how long ago these were, so a compacted partition is copied again.
             (log.copied_ms, log.began_ms) = (0, log.began_ms.map(|_| 0));
         }
         Ok(())

@@ -18,7 +18,7 @@ use super::{Options, Picture, Plan, State, Status, Step, modes, set_excluded, se
 use crate::names::names;
 use crate::{Error, Operation, health};
 
-/// What a broker still holds, and what keeps it there.
+/// The replicas that a broker still holds, and the reasons why they stay.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct Remainder {

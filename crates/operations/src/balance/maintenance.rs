@@ -10,9 +10,9 @@ use crate::{Error, Operation};
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct Leaderships {
-    /// Those that the controller will move.
+    /// The partitions whose leader the controller will move.
     pub moving: Vec<TopicPartition>,
-    /// Those without another replica that is in sync and not in maintenance.
+    /// The partitions without another replica that is in sync and not in maintenance.
     pub staying: Vec<TopicPartition>,
 }
 

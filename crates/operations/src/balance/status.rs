@@ -28,7 +28,7 @@ pub struct Status {
     pub work: Work,
 }
 
-/// What a balancer says of itself.
+/// A balancer's report on its own work.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]

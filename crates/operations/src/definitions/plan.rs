@@ -32,7 +32,7 @@ pub struct Plan {
     pub spared: Vec<Change>,
     /// The changes that cannot be taken back, each with its consequence. Only [`Plan::make`] finds them.
     pub irreversible: Vec<String>,
-    /// Those of them that can destroy records.
+    /// The changes that can destroy records.
     pub destructive: Vec<String>,
     prunes: bool,
 }

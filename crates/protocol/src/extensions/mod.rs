@@ -39,7 +39,7 @@ pub mod facts {
     pub const CLIENTS: &str = "clients";
     /// The node's troubles, disks and certificates.
     pub const CONDITION: &str = "condition";
-    /// What the balancer beside this broker is doing; `null` if none runs there.
+    /// The status of the balancer beside this broker; `null` if none runs there.
     pub const BALANCER: &str = "balancer";
 }
 
