@@ -1,7 +1,10 @@
 //! Producer snapshots: the `.snapshot` files.
 //!
-//! An int16 version and a ProducerSnapshot, whose first field is the CRC-32C of what follows it. Of each
-//! producer only the last batch is kept.
+//! An int16 version and a ProducerSnapshot, whose first field is the CRC-32C of what follows it.
+//!
+//! Kafka writes one entry for each producer, with its last batch. After a restart it cannot recognise the retry of an
+//! earlier batch, which is then appended twice. Klamm writes an entry for each remembered batch, the oldest first.
+//! Kafka and older releases keep the last entry of a producer, so they read the same state as from their own file.
 
 use klamm_protocol::messages::producer_snapshot::{ProducerEntry, ProducerSnapshot};
 use klamm_protocol::{Decode, Encode, Reader, Writer};
@@ -14,7 +17,7 @@ const COVERED_AT: usize = 6;
 
 /// The content of a snapshot file.
 pub(crate) fn write(states: &ProducerStates) -> Vec<u8> {
-    let producer_entries = states.iter().map(to_entry).collect();
+    let producer_entries = states.iter().flat_map(to_entries).collect();
     let mut writer = Writer::new();
     writer.i16(VERSION);
     ProducerSnapshot { crc: 0, producer_entries }
@@ -38,12 +41,18 @@ pub fn read_snapshot(bytes: &[u8]) -> Result<Vec<ProducerState>, String> {
     if snapshot.crc != computed {
         return Err(format!("stored CRC {:08x}, computed {computed:08x}", snapshot.crc));
     }
-    Ok(snapshot.producer_entries.iter().map(from_entry).collect())
+    let mut states: Vec<ProducerState> = Vec::new();
+    for entry in &snapshot.producer_entries {
+        let earlier = states
+            .pop_if(|state| (state.producer_id, state.producer_epoch) == (entry.producer_id, entry.epoch));
+        states.push(with_entry(earlier.unwrap_or_else(|| ProducerState::unknown(entry.producer_id)), entry));
+    }
+    Ok(states)
 }
 
-fn to_entry(state: &ProducerState) -> ProducerEntry {
-    let last = state.batches().last();
-    ProducerEntry {
+fn to_entries(state: &ProducerState) -> impl Iterator<Item = ProducerEntry> {
+    let (last, earlier) = state.batches().split_last().unzip();
+    let newest = ProducerEntry {
         producer_id: state.producer_id,
         epoch: state.producer_epoch,
         last_sequence: state.last_sequence(),
@@ -52,11 +61,23 @@ fn to_entry(state: &ProducerState) -> ProducerEntry {
         timestamp: state.last_timestamp,
         coordinator_epoch: state.coordinator_epoch,
         current_txn_first_offset: state.current_transaction_start.unwrap_or(-1),
-    }
+    };
+    let earlier: Vec<_> = earlier
+        .unwrap_or_default()
+        .iter()
+        .map(|batch| ProducerEntry {
+            last_sequence: batch.last_sequence,
+            last_offset: batch.last_offset,
+            offset_delta: batch.offset_delta,
+            // Kafka drops each expired entry by itself, so an earlier one must not outlive the newest.
+            timestamp: batch.timestamp.min(newest.timestamp),
+            ..newest.clone()
+        })
+        .collect();
+    earlier.into_iter().chain([newest])
 }
 
-fn from_entry(entry: &ProducerEntry) -> ProducerState {
-    let mut state = ProducerState::unknown(entry.producer_id);
+fn with_entry(mut state: ProducerState, entry: &ProducerEntry) -> ProducerState {
     state.producer_epoch = entry.epoch;
     state.coordinator_epoch = entry.coordinator_epoch;
     state.current_transaction_start =

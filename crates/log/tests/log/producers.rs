@@ -19,6 +19,22 @@ fn a_repeated_batch_gets_the_offsets_of_the_first() {
 }
 
 #[test]
+fn five_batches_of_each_producer_are_remembered_after_a_restart() {
+    let (disk, log) = new_log(LogConfig::default());
+    for (sequence, producer) in (0..6).flat_map(|sequence| [(sequence, 1), (sequence, 2)]) {
+        append(&log, batch_of((producer, 0), sequence, &["a"])).unwrap();
+    }
+    log.close(true).unwrap();
+    drop(log);
+    let (log, _) = open_simulated(&disk, with(LogConfig::default()));
+    for (sequence, producer) in (1..6).flat_map(|sequence| [(sequence, 1), (sequence, 2)]) {
+        let again = append(&log, batch_of((producer, 0), sequence, &["a"])).unwrap();
+        assert_eq!((again.base_offset, again.is_duplicate), (2 * i64::from(sequence) + producer - 1, true));
+    }
+    assert_eq!((log.log_end_offset(), log.producer_count()), (12, 2));
+}
+
+#[test]
 fn sequences_follow_and_epochs_fence() {
     let (_, log) = new_log(LogConfig::default());
     let send = |epoch, sequence| append(&log, batch_of((1, epoch), sequence, &["a"]));
