@@ -126,11 +126,18 @@ impl TransactionShard {
     }
 
     /// Transactions that take too long are aborted, and their producers fenced.
-    fn time_out(&self, now: Moment) -> Changes {
-        let open = self.transactions.iter().filter(|(_, entry)| !entry.is_busy(now));
-        let timed_out = open.filter(|(_, entry)| entry.current.is_timed_out(now.wall_ms));
-        let aborted = timed_out
-            .map(|(id, entry)| (Arc::clone(id), Some(self.fence(&entry.current, NO_PRODUCER_ID, now))));
+    fn time_out(&mut self, now: Moment) -> Changes {
+        let timed_out: Vec<_> = self
+            .transactions
+            .iter_mut()
+            .filter_map(|(id, entry)| {
+                (entry.is_timed_out(now) && !entry.is_busy(now)).then(|| Arc::clone(id))
+            })
+            .collect();
+        let aborted = timed_out.into_iter().map(|id| {
+            let fenced = self.fence(&self.transactions[&id].current, NO_PRODUCER_ID, now);
+            (id, Some(fenced))
+        });
         Changes::of(aborted)
     }
 

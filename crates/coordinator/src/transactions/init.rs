@@ -6,7 +6,7 @@ use klamm_protocol::ErrorCode;
 
 use super::step::{InitTransactionalProducer, TransactionResponse, TransactionStep};
 use super::transaction::{NO_PRODUCER_ID, Transaction, TransactionState};
-use super::{Busy, Entry, TransactionShard};
+use super::{Entry, TransactionShard};
 use crate::answer::RequestContext;
 use crate::moment::Moment;
 
@@ -40,7 +40,7 @@ impl TransactionShard {
         // and `append_failed` removes it again.
         if !self.transactions.contains_key(&id) {
             let current = Transaction::new(next.producer_id, context.now.wall_ms);
-            self.transactions.insert(Arc::clone(&id), Entry { current, busy: Busy::No });
+            self.transactions.insert(Arc::clone(&id), Entry::new(current));
         }
         self.change(&id, next, context.request, response)
     }

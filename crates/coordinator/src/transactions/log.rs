@@ -7,7 +7,7 @@ use klamm_protocol::{DecodeError, DecodeErrorKind, ErrorCode};
 
 use super::record::TransactionRecord;
 use super::step::{TransactionAnswer, TransactionResponse, TransactionStep, TransactionWrite};
-use super::transaction::{NO_PRODUCER_EPOCH, Transaction};
+use super::transaction::{NO_PRODUCER_EPOCH, Transaction, TransactionState};
 use super::{Busy, Entry, TransactionShard, Waiting};
 use crate::answer::{RequestContext, RequestId, coordinator_error};
 use crate::bounds::TRANSACTION_RETRY_MS;
@@ -85,7 +85,9 @@ impl TransactionShard {
         if let Some(check_ms) = self.early_check_ms(&next, now) {
             self.next_timeout_check_ms = self.next_timeout_check_ms.min(check_ms);
         }
-        self.transactions.insert(id, Entry { current: next, busy: Busy::No });
+        let continued = self.transactions.get(&id).filter(|_| next.state == TransactionState::Ongoing);
+        let seen_open_ms = continued.and_then(|entry| entry.seen_open_ms);
+        self.transactions.insert(id, Entry { seen_open_ms, ..Entry::new(next) });
     }
 
     /// Writes what becomes of one id, and answers when that is committed.
@@ -166,7 +168,7 @@ impl TransactionShard {
             decoded => decoded?,
         };
         if let Some(current) = Transaction::from_value(&value) {
-            let entry = Entry { current, busy: Busy::No };
+            let entry = Entry::new(current);
             self.transactions.insert(key.transactional_id.as_ref().into(), entry);
         }
         Ok(())

@@ -91,6 +91,9 @@ struct Entry {
     /// As the last committed record says.
     current: Transaction,
     busy: Busy,
+    /// When a look first found the transaction open, on the monotonic clock. It times out by this clock too, since a
+    /// wall clock that is set back would hold readers up for as long.
+    seen_open_ms: Option<i64>,
 }
 
 /// Whether a change is under way.
@@ -117,6 +120,19 @@ struct Waiting {
 }
 
 impl Entry {
+    fn new(current: Transaction) -> Self {
+        Self { current, busy: Busy::No, seen_open_ms: None }
+    }
+
+    /// Whether the transaction has been open for longer than its producer allowed, by either clock.
+    fn is_timed_out(&mut self, now: Moment) -> bool {
+        if self.current.deadline_ms().is_none() {
+            return false;
+        }
+        let open_ms = now.monotonic_ms - *self.seen_open_ms.get_or_insert(now.monotonic_ms);
+        self.current.is_timed_out(now.wall_ms) || open_ms > i64::from(self.current.timeout_ms)
+    }
+
     /// Whether the transaction is decided and not completed.
     fn is_decided(&self) -> bool {
         self.current.state.is_prepared() && self.busy == Busy::No

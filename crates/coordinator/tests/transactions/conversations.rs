@@ -143,6 +143,19 @@ fn many_time_outs_wait_for_a_log_that_refuses_appends() {
 }
 
 #[test]
+fn a_transaction_times_out_although_the_clock_is_set_back() {
+    let mut it = Coordinator::new(2);
+    let producer = it.init("t", None).unwrap();
+    it.add("t", producer, "a");
+    it.set_back_ms = 3_600_000;
+    for (seconds, state) in [(15, "Ongoing"), (40, "Ongoing"), (25, "PrepareAbort")] {
+        it.now_ms += seconds * 1000;
+        it.run_timers();
+        assert_eq!(it.state("t"), state);
+    }
+}
+
+#[test]
 fn a_time_out_in_the_last_epoch_leads_to_another_producer_id() {
     let mut it = Coordinator::new(2);
     let last =

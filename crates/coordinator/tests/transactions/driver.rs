@@ -16,6 +16,8 @@ pub(crate) struct Coordinator {
     pub(crate) shard: TransactionShard,
     pub(crate) log: Vec<Stored>,
     pub(crate) now_ms: i64,
+    /// By how much the wall clock has been set back.
+    pub(crate) set_back_ms: i64,
     /// Whether what is appended is committed at once.
     pub(crate) commits: bool,
     /// What the next appends fail with.
@@ -38,6 +40,7 @@ impl Coordinator {
             shard: TransactionShard::new(settings.clone()),
             log: Vec::new(),
             now_ms: 1_000_000_000_000,
+            set_back_ms: 0,
             commits: true,
             append_error: None,
             version,
@@ -54,7 +57,7 @@ impl Coordinator {
     }
 
     pub(crate) fn moment(&self) -> Moment {
-        Moment { monotonic_ms: self.now_ms, wall_ms: self.now_ms }
+        Moment { monotonic_ms: self.now_ms, wall_ms: self.now_ms - self.set_back_ms }
     }
 
     /// Another broker replays the log. What was not committed may be lost.
