@@ -82,3 +82,5 @@ pub(crate) const FAILED_ROUND_PAUSE_MAX: Duration = Duration::from_secs(10);
 pub(crate) const REPORT_PATIENCE: Duration = Duration::from_secs(10);
 /// The time that a broker may wait for its followers.
 pub(crate) const COMMIT_TIMEOUT_MS: i32 = 15_000;
+/// The replica in the backup's rack may send nothing for this long, before the leader is read in its place.
+pub(crate) const FOLLOWER_PATIENCE: Duration = Duration::from_secs(2);

@@ -49,7 +49,9 @@ impl Broker {
         let controllers = peers(security.transport().to_controllers.clone());
         let controller_client = Arc::new(ControllerClient::new(node.clone(), controller, controllers));
         let start_from_tier = tier.clone().map(TierState::follower_start);
-        let replicas = Arc::new(Replicas::new(controller_client.clone(), brokers, log_dirs, start_from_tier));
+        let store = tier.as_ref().map(|tier| tier.store().clone());
+        let replicas =
+            Arc::new(Replicas::new(controller_client.clone(), brokers, log_dirs, start_from_tier, store));
         let tier = tier.map(|state| Tier::new(replicas.clone(), state));
         let coordinators = Arc::new(Coordinators::new(replicas.clone()));
         let shared_partitions = Arc::new(SharedPartitions::new(coordinators.clone(), tier.clone()));

@@ -14,6 +14,7 @@ use klamm_net::Network;
 use klamm_protocol::Uuid;
 use tokio::sync::oneshot;
 
+use crate::limits::Bounds;
 use crate::log_level::LogLevel;
 
 /// A task of one thread.
@@ -31,6 +32,8 @@ pub enum Place {
     Control,
     /// The thread that never waits for a disk: it accepts connections, and notices when the others hang.
     Watch,
+    /// A thread that is idle as a rule. It serves the followers of a leader whose workers hang.
+    Spare,
 }
 
 /// Threads.
@@ -47,16 +50,11 @@ pub trait Executors: Send + Sync {
     fn disk_threads(&self, wanted: usize) -> usize {
         wanted
     }
-    /// Returns the size from which a follower's fetch session is too large to begin anew for a partition. A
-    /// simulation lowers it, to take those paths with few partitions.
-    fn large_session_partitions(&self) -> usize {
-        crate::limits::LARGE_SESSION_PARTITIONS
+    /// Returns the bounds that a simulation lowers.
+    fn bounds(&self) -> Bounds {
+        Bounds::default()
     }
-    /// Returns the rate of produce requests from which answers to followers are gathered. A simulation lowers it too.
-    fn busy_requests_per_second(&self) -> u64 {
-        crate::limits::BUSY_REQUESTS_PER_SECOND
-    }
-    /// Whether sockets count against the limit of open files. Those of a simulation do not.
+    /// Whether sockets count against the limit of open files. In a simulation they may not.
     fn sockets_take_descriptors(&self) -> bool {
         true
     }
@@ -106,6 +104,10 @@ pub struct Environment {
 }
 
 impl Environment {
+    pub(crate) fn bounds(&self) -> Bounds {
+        self.executors.bounds()
+    }
+
     /// The host that others dial for a listener that is advertised. One that names no host is found under
     /// this machine's name, as in Kafka, and on the machine itself where that has none.
     pub(crate) fn advertised_host(&self, listener: &Listener) -> String {

@@ -34,6 +34,7 @@ mod worker_threads;
 pub use balancer_status::BalancerStatus;
 pub use connections::listener::ListenError;
 pub use controller::{DriverError, MetadataLogError};
+pub use limits::Bounds;
 pub use log_level::LogLevel;
 pub use metrics::{Sampling, Telemetry};
 pub use observer::{Observer, ReplicaStatus};

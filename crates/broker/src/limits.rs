@@ -1,12 +1,63 @@
 //! Every bound of the broker that is not a Kafka setting, and what happens at it.
 
-/// Requests of one connection that may wait for their answers at the same time. At the bound the connection
-/// is not read further until the oldest is answered, and TCP holds the peer back.
-pub(crate) const REQUESTS_IN_FLIGHT_MAX: usize = 128;
+/// The bounds that a simulation draws, since its few clients and partitions would never reach the real ones.
+#[derive(Debug, Clone, Copy)]
+pub struct Bounds {
+    /// Requests of one connection that may wait for their answers at the same time. At the bound the connection
+    /// is not read further until the oldest is answered, and TCP holds the peer back.
+    pub requests_in_flight_max: usize,
+    /// Bytes of answers that may wait in memory for a slow peer. At the bound the connection's requests are not
+    /// handled until some of them have left.
+    pub unsent_bytes_max: usize,
+    /// Connections to one other node that rest. At the bound the one that rests longest is closed. Transactions and
+    /// share groups have dozens of requests under way at once, and a lower bound would have them dial all the time.
+    pub peer_connections_idle_max: usize,
+    /// Images of the metadata that wait to be published. Beyond the bound those in between are left out, and the
+    /// node goes on with the last.
+    pub publications_waiting_max: usize,
+    /// Leader elections that one balancing step makes. What is left waits for the next.
+    pub elections_per_step_max: usize,
+    /// Replicas whose directories one request tells the controller. The rest waits for the next.
+    pub assignments_per_request_max: usize,
+    /// Partitions that one fetcher flushes at the same time.
+    pub follower_flushes_max: usize,
+    /// Bytes of a request that its connection's worker handles. A larger one goes to the thread for heavy requests.
+    pub light_frame_bytes_max: usize,
+    /// An answer of this size is worth its round trip, and is not held for more.
+    pub gathered_bytes_max: usize,
+    /// From this many partitions on, a follower's fetch session is large: the follower does not begin it anew to
+    /// add one.
+    pub large_session_partitions: usize,
+    /// From this many produce requests a second on, a node gathers its answers to followers.
+    pub busy_requests_per_second: u64,
+    /// A beat of the relay with fewer bytes goes directly, since its requests would cost more than its bytes.
+    pub relay_object_bytes_min: usize,
+    /// A beat with more bytes is split into several.
+    pub relay_object_bytes_max: usize,
+    /// The relay's objects of so long a time share a folder, which is removed as long after its last one.
+    pub relay_slot_ms: i64,
+}
 
-/// Bytes of answers that may wait in memory for a slow peer. At the bound the connection's requests are not
-/// handled until some of them have left.
-pub(crate) const UNSENT_BYTES_MAX: usize = 1024 * 1024;
+impl Default for Bounds {
+    fn default() -> Self {
+        Self {
+            requests_in_flight_max: 128,
+            unsent_bytes_max: 1024 * 1024,
+            peer_connections_idle_max: 64,
+            publications_waiting_max: 64,
+            elections_per_step_max: 1000,
+            assignments_per_request_max: 2250,
+            follower_flushes_max: BLOCKING_THREADS_MAX,
+            light_frame_bytes_max: 64 * 1024,
+            gathered_bytes_max: 64 * 1024,
+            large_session_partitions: 64,
+            busy_requests_per_second: 400,
+            relay_object_bytes_min: 256 << 10,
+            relay_object_bytes_max: 16 << 20,
+            relay_slot_ms: 20_000,
+        }
+    }
+}
 
 /// Free receive buffers kept by each worker. Beyond the bound a buffer is freed when its connection has no
 /// use for it.
@@ -77,16 +128,6 @@ pub(crate) const REPLICA_RETRY_MS_MIN: u64 = 20;
 /// The receive buffer that a busy fetcher keeps from one response to the next. A larger one is freed.
 pub(crate) const FETCHER_BUFFER_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// From this many partitions on, a follower's fetch session is large: the follower does not begin it anew to
-/// add one.
-pub(crate) const LARGE_SESSION_PARTITIONS: usize = 64;
-
-/// From this many produce requests a second on, a node gathers its answers to followers.
-pub(crate) const BUSY_REQUESTS_PER_SECOND: u64 = 400;
-
-/// An answer of this size is worth its round trip, and is not held for more.
-pub(crate) const GATHERED_BYTES_MAX: usize = 64 * 1024;
-
 /// A follower that allows a shorter wait (`replica.fetch.wait.max.ms`) is never held.
 pub(crate) const GATHERED_WAIT_MS_MIN: u64 = 250;
 
@@ -116,12 +157,6 @@ pub(crate) const OWN_DESCRIPTORS_MAX: u64 = 2048;
 /// Threads that load partitions on start, and close them on stop, for all log directories together.
 pub(crate) const LOAD_THREADS_MAX: usize = 256;
 
-/// Replicas whose directories one request tells the controller. The rest waits for the next.
-pub(crate) const ASSIGNMENTS_PER_REQUEST_MAX: usize = 2250;
-
-/// Leader elections that one balancing step makes. What is left waits for the next.
-pub(crate) const ELECTIONS_PER_STEP_MAX: usize = 1000;
-
 /// How long a stopping broker waits for the controller's leave when no other broker could take its
 /// leaderships. After that it stops all the same.
 pub(crate) const CONTROLLED_SHUTDOWN_ALONE_MS_MAX: u64 = 400;
@@ -132,10 +167,6 @@ pub(crate) const CONTROLLED_SHUTDOWN_PARTITIONS_PER_MS: usize = 50;
 /// Bytes of an answer from another node, which are received as they come and not reserved. A larger one ends
 /// the connection.
 pub(crate) const PEER_FRAME_BYTES_MAX: usize = i32::MAX as usize;
-
-/// Connections to one other node that rest. At the bound the one that rests longest is closed. Transactions and
-/// share groups have dozens of requests under way at once, and a lower bound would have them dial all the time.
-pub(crate) const PEER_CONNECTIONS_IDLE_MAX: usize = 64;
 
 /// Other nodes to which connections rest. At the bound those to one of them are closed.
 pub(crate) const PEERS_IDLE_MAX: usize = 256;
@@ -207,10 +238,6 @@ pub(crate) const JWKS_FETCH_INTERVAL_MS_MIN: u64 = 10_000;
 /// How often a node logs that its authentication with other nodes fails.
 pub(crate) const PEER_REFUSAL_LOG_INTERVAL_MS: u64 = 10_000;
 
-/// Images of the metadata that wait to be published. Beyond the bound those in between are left out, and the
-/// node goes on with the last.
-pub(crate) const PUBLICATIONS_WAITING_MAX: usize = 64;
-
 /// How often a share coordinator is asked that moves, loads or cannot be reached. Then whoever asked is told.
 pub(crate) const SHARE_COORDINATOR_ATTEMPTS_MAX: usize = 9;
 
@@ -253,10 +280,8 @@ pub(crate) const TIER_HISTORY_RECORDS_MAX: i64 = 10_000;
 /// must still time out, and nobody could be told of a refusal. A larger write is logged and tried again.
 pub(crate) const TIMER_WRITE_EXTRA_BYTES_MAX: usize = 1 << 20;
 
-/// Bytes of a request that its connection's worker handles. A larger one goes to the thread for heavy requests.
-pub(crate) const LIGHT_FRAME_BYTES_MAX: usize = 64 * 1024;
-
-/// The same for Produce, whose bytes are mostly records, and Fetch, which names every partition of a client.
+/// Bytes of a Produce or Fetch request that its connection's worker handles. The first has mostly records, and the
+/// second names every partition of a client.
 pub(crate) const LIGHT_RECORDS_BYTES_MAX: usize = 16 << 20;
 
 /// The same in the bytes that the compressed batches of a Produce request inflate to.
@@ -353,9 +378,6 @@ pub(crate) const KNOCKS_EACH_WAY_MAX: usize = 4;
 /// For how long a broker counts as unreachable whose neighbours never knock, and so cannot prove the opposite.
 pub(crate) const UNREACHABLE_UNCONFIRMED_MS: i64 = 300_000;
 
-/// Partitions that one fetcher flushes at the same time.
-pub(crate) const FOLLOWER_FLUSHES_MAX: usize = BLOCKING_THREADS_MAX;
-
 /// A disk counts as full for this long after it has refused an append. A follower tries again each second.
 pub(crate) const REFUSED_APPEND_MS: i64 = 3000;
 
@@ -393,3 +415,22 @@ pub(crate) const COMMIT_HOLD_REST_FACTOR: u32 = 9;
 /// The backups that have metrics, and the bytes of their reports that one read takes.
 pub(crate) const METRICS_BACKUPS_MAX: usize = 1000;
 pub(crate) const METRICS_BACKUP_READ_BYTES: usize = 1 << 20;
+
+/// The time from the announcement of a planned election to the election, and for which its leaders hold `acks=1` back.
+pub(crate) const ANNOUNCEMENT_MS: u64 = 300;
+pub(crate) const ANNOUNCED_HOLD_MS: u64 = 2000;
+
+/// The time between two beats of the relay.
+pub(crate) const RELAY_BEAT_MS: u64 = 200;
+/// The time for a request of the relay to the store. After it, the records go directly.
+pub(crate) const RELAY_PATIENCE_MS: u64 = 2000;
+/// Bytes of the objects that are being stored. Further beats go directly.
+pub(crate) const RELAY_STORING_BYTES_MAX: usize = 256 << 20;
+/// How long a follower's request for pointers waits for a beat.
+pub(crate) const RELAY_POINTERS_WAIT_MS: u64 = 1000;
+/// A follower appends so many relayed bytes before it lets its worker serve other connections.
+pub(crate) const RELAY_APPEND_STEP_BYTES: usize = 256 << 10;
+/// The pause before a leader that cannot relay is asked for pointers again.
+pub(crate) const RELAY_RETRY_MS: u64 = 1000;
+/// Failures of the store are reported once they have gone on for this long, and until there is none for thrice as long.
+pub(crate) const RELAY_TROUBLE_MS: i64 = 5000;

@@ -1,5 +1,6 @@
 //! What every part of a node reads: its environment, its identity, its settings and the cluster's metadata.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
@@ -19,12 +20,21 @@ use crate::events::{Event, Events};
 use crate::limits::METADATA_WAIT_MS_MAX;
 use crate::open_connections::OpenConnections;
 
+/// Where the other end of some traffic is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Distance {
+    SameRack,
+    OtherRack,
+    Unknown,
+}
+
 /// A broker, a controller, or both.
 pub(crate) struct Node {
     environment: Environment,
     node_id: i32,
     incarnation_id: Uuid,
     roles: Roles,
+    rack: Option<String>,
     controller_listener: String,
     inter_broker_listener: String,
     cluster_id: String,
@@ -59,6 +69,7 @@ impl Node {
             environment,
             node_id: node.node_id,
             roles: node.roles,
+            rack: node.rack.clone(),
             controller_listener: node.controller_listener_names.first().cloned().unwrap_or_default(),
             inter_broker_listener: node.inter_broker_listener.clone(),
             cluster_id,
@@ -104,6 +115,33 @@ impl Node {
     /// Drawn at each start.
     pub(crate) fn incarnation_id(&self) -> Uuid {
         self.incarnation_id
+    }
+
+    /// Returns `broker.rack`.
+    pub(crate) fn rack(&self) -> Option<&str> {
+        self.rack.as_deref()
+    }
+
+    /// Returns how far a rack is from this node's.
+    pub(crate) fn distance_to_rack(&self, rack: Option<&str>) -> Distance {
+        match self.rack().zip(rack) {
+            Some((own, other)) if own == other => Distance::SameRack,
+            Some(_) => Distance::OtherRack,
+            None => Distance::Unknown,
+        }
+    }
+
+    pub(crate) fn distance_to_broker(&self, image: &MetadataImage, broker_id: i32) -> Distance {
+        self.distance_to_rack(image.cluster.broker(broker_id).and_then(|broker| broker.rack.as_deref()))
+    }
+
+    /// Returns how far a client is: by the rack that it has named, or else by `klamm.rack.subnets`.
+    pub(crate) fn distance_to_client(&self, address: SocketAddr, named_rack: &str) -> Distance {
+        match named_rack {
+            _ if self.rack.is_none() => Distance::Unknown,
+            "" => self.distance_to_rack(self.config().rack_of(address.ip())),
+            rack => self.distance_to_rack(Some(rack)),
+        }
     }
 
     pub(crate) fn roles(&self) -> Roles {

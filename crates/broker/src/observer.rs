@@ -13,6 +13,7 @@ use crate::balancer_status::BalancerStatus;
 use crate::broker::Broker;
 use crate::events::{Event, EventKind};
 use crate::replicas::partition::Partition;
+use crate::replicas::traffic::Route;
 
 /// A look into a running node. Clones look into the same one.
 #[derive(Clone)]
@@ -85,6 +86,23 @@ impl Observer {
     pub fn has_offline_directory(&self) -> bool {
         let Some(broker) = self.0.upgrade() else { return false };
         broker.replicas().log_dirs().directories().iter().any(|directory| !directory.is_online())
+    }
+
+    /// Returns the bytes that followers here have read from the store, and those that leaders here have sent directly
+    /// to other racks.
+    pub fn relayed_and_direct_bytes(&self, topic: &str) -> (u64, u64) {
+        let samples = self.0.upgrade().map(|broker| broker.replicas().topic_traffic().samples());
+        let sample = samples.into_iter().flatten().find(|(name, _)| &**name == topic);
+        sample.map_or((0, 0), |(_, sample)| {
+            (sample.on_route(Route::Relayed), sample.on_route(Route::ReplicatedAcross))
+        })
+    }
+
+    /// Returns how often an ISR that is led here has shrunk.
+    pub fn isr_shrinks(&self) -> u64 {
+        self.0.upgrade().map_or(0, |broker| {
+            broker.replicas().counts().isr_shrinks.load(std::sync::atomic::Ordering::Relaxed)
+        })
     }
 
     /// The replicas that are here, in the order of topic id and index; none if the node is gone.

@@ -109,6 +109,13 @@ impl OpenConnections {
         self.0.lock().open.values().filter_map(|(_, cutter)| cutter.as_ref()).for_each(Cutter::cut);
     }
 
+    /// The same for the connections of followers alone.
+    pub(crate) fn cut_followers(&self) {
+        let state = self.0.lock();
+        let followers = state.open.values().filter(|(meter, _)| meter.is_follower());
+        followers.filter_map(|(_, cutter)| cutter.as_ref()).for_each(Cutter::cut);
+    }
+
     /// Returns the clients with the most bytes, the busiest first.
     pub(crate) fn busiest(&self) -> Vec<(ClientName, ClientTraffic)> {
         let (mut clients, open) = {

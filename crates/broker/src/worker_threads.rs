@@ -81,6 +81,7 @@ impl Executors for WorkerThreads {
             Place::Worker(index) => &self.workers[index % self.workers.len()],
             Place::Control => &self.control,
             Place::Watch => &self.watch,
+            Place::Spare => &self.heavy,
         };
         let _ = thread.send(task);
     }

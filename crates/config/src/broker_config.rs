@@ -1,10 +1,12 @@
 //! A broker's settings as its code reads them. Read-only settings are in `NodeConfig`.
 
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use crate::conflict::{Conflict, require};
 use crate::endpoint::HostCounts;
 use crate::layers::Layers;
+use crate::rack_subnets::RackSubnets;
 use crate::setting::Scope;
 use crate::snapshot::snapshot;
 use crate::table;
@@ -41,6 +43,7 @@ snapshot! {
         klamm_disk_free_bytes_min: i64 = "klamm.disk.free.bytes.min",
         klamm_disk_timeout_ms: i32 = "klamm.disk.timeout.ms",
         klamm_producer_ids_per_hour_max: i64 = "klamm.producer.ids.per.hour.max",
+        klamm_rack_subnets: Vec<String> = "klamm.rack.subnets",
         klamm_step_down_enable: bool = "klamm.step.down.enable",
         klamm_metadata_reserve_bytes: i64 = "klamm.metadata.reserve.bytes",
         controller_quorum_auto_join_enable: bool = "controller.quorum.auto.join.enable",
@@ -191,6 +194,8 @@ snapshot! {
         telemetry_max_bytes: i32 = "telemetry.max.bytes",
         unclean_leader_election_interval_ms: i64 = "unclean.leader.election.interval.ms",
         unstable_api_versions_enable: bool = "unstable.api.versions.enable",
+    } and {
+        rack_subnets: RackSubnets,
     }
 }
 
@@ -209,7 +214,13 @@ impl BrokerConfig {
         check_replication(layers)?;
         config.check_connections(layers)?;
         config.check_replica_selector()?;
+        config.rack_subnets = RackSubnets::parse(&config.klamm_rack_subnets)?;
         Ok(config)
+    }
+
+    /// Returns the rack that `klamm.rack.subnets` gives a client's address.
+    pub fn rack_of(&self, address: IpAddr) -> Option<&str> {
+        self.rack_subnets.rack_of(address)
     }
 
     /// Whether consumers had better read from a replica in their rack than from the leader.

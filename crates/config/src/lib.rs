@@ -12,6 +12,7 @@ mod layers;
 mod names;
 mod node_config;
 mod offset_reset;
+mod rack_subnets;
 mod remote_config;
 mod secrets;
 mod security_config;

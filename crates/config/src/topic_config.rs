@@ -20,6 +20,7 @@ snapshot! {
         validates_values: bool = "confluent.value.schema.validation",
         value_subject_strategy: SubjectStrategy = "confluent.value.subject.name.strategy",
         validates_content: bool = "klamm.schema.validation.content",
+        is_relayed: bool = "klamm.replication.relay",
         delete_retention_ms: i64 = "delete.retention.ms",
         takes_dead_letters: bool = "errors.deadletterqueue.group.enable",
         file_delete_delay_ms: i64 = "file.delete.delay.ms",
@@ -134,6 +135,13 @@ impl TopicConfig {
             )));
         }
         self.check_validation()?;
+        if self.is_relayed && !self.node_has_tier {
+            return Err(Conflict::new(
+                "klamm.replication.relay needs the object store of tiered storage; set \
+                 remote.log.storage.system.enable=true on all brokers and controllers, and klamm.remote.store on \
+                 all brokers",
+            ));
+        }
         if self.remote_storage_enable { self.check_tiering() } else { Ok(()) }
     }
 

@@ -23,6 +23,7 @@ use crate::state::{Controller, Decision};
 
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 const UNCLEAN_LEADER_ELECTION: &str = "unclean.leader.election.enable";
+const RELAY: &str = "klamm.replication.relay";
 const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";
 /// Longest value that old versions of the protocol can carry.
 const VALUE_LEN_MAX: usize = i16::MAX as usize;
@@ -204,6 +205,9 @@ impl Controller {
         if value.is_some_and(|value| value.len() > VALUE_LEN_MAX) {
             return invalid(format!("the value of '{name}' is longer than {VALUE_LEN_MAX} bytes"));
         }
+        if resource.kind == ConfigResourceType::Topic && name == RELAY {
+            return self.check_relay(resource, value);
+        }
         if resource.kind != ConfigResourceType::Broker {
             return Ok(());
         }
@@ -224,6 +228,26 @@ impl Controller {
             CORDONED_LOG_DIRS => self.check_cordoning(resource, value, forwarded),
             _ => Ok(()),
         }
+    }
+
+    /// Refuses to turn relaying on where it could have no effect.
+    fn check_relay(&self, topic: &ConfigResource, value: Option<&str>) -> Result<(), Refusal> {
+        let is_on =
+            |value: Option<&str>| value.and_then(|text| self.rules.boolean(RELAY, text)) == Some(true);
+        let was_on = is_on(self.image.configs.get(topic, RELAY).map(|value| &**value));
+        if was_on || !is_on(value) {
+            return Ok(());
+        }
+        let racks: BTreeSet<_> =
+            self.image.cluster.brokers().filter_map(|broker| broker.rack.as_deref()).collect();
+        let problem = if topic.name.starts_with("__") {
+            "is not for the cluster's own topics, since every client would wait for the store"
+        } else if racks.len() < 2 {
+            "needs brokers in at least two racks; set broker.rack on every broker"
+        } else {
+            return Ok(());
+        };
+        Err(Refusal::new(ErrorCode::INVALID_CONFIG, format!("{RELAY} {problem}")))
     }
 
     /// Only the broker knows its directories' paths: a request that did not come through it may take entries

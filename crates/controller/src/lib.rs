@@ -19,6 +19,7 @@
 mod acls;
 mod activation;
 mod alter_partition;
+mod announcements;
 mod brokers;
 mod client_quotas;
 mod config_rules;

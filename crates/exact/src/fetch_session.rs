@@ -78,6 +78,7 @@ impl<'r> FetchSession<'r> {
         });
         Fetch {
             is_committed_only: false,
+            rack: "",
             partitions: partitions.collect(),
             max_wait_ms: FETCH_WAIT_MS,
             max_bytes: self.fetch_bytes,
@@ -96,6 +97,10 @@ impl<'r> FetchSession<'r> {
         } else if took < FETCH_TIME_MAX / 4 && bytes >= self.fetch_bytes as usize / 2 {
             self.fetch_bytes = (self.fetch_bytes * 2).min(FETCH_BYTES_MAX);
         }
+    }
+
+    pub(super) fn routes(&self) -> impl Iterator<Item = &'r Route> {
+        self.cursors.iter().map(|cursor| cursor.route)
     }
 
     /// Returns the number and the route of an answered partition.

@@ -1,4 +1,4 @@
-//! Copies the partitions that share their leader in the source and their leader in the target.
+//! Copies the partitions that share their leader in the source, their leader in the target, and their nearest replica.
 //!
 //! A lane works in sessions. It finds each copy's end, checks it against the source, and then fetches and
 //! appends in a pipeline. Any failure ends the session. The next one begins at once without the partitions
@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use klamm_client::BrokerConnection;
-use klamm_client::unstable::{Fetched, SentWrites};
+use klamm_client::unstable::{Fetch, Fetched, Nearby, SentWrites, nearby_replica};
 use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep_until};
@@ -24,15 +24,21 @@ use super::fetch_session::{Cursor, FetchSession};
 use super::limits::{APPENDS_IN_FLIGHT_MAX, CONCURRENCY_MAX};
 use super::plan::Removals;
 use super::progress::{Copied, Route};
+use super::reader::Reader;
 use super::site::{Place, Site};
 
-/// The leader in the source and the leader in the target.
-type Leaders = (Option<i32>, Option<i32>);
+/// The brokers that all partitions of a lane have in common.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Brokers {
+    source_leader: Option<i32>,
+    target_leader: Option<i32>,
+    nearby: Option<Nearby>,
+}
 
 /// The running lanes. Dropping it ends them.
 pub(super) struct Lanes {
     removals: Removals,
-    running: BTreeMap<Leaders, (Vec<Route>, AbortHandle)>,
+    running: BTreeMap<Brokers, (Vec<Route>, AbortHandle)>,
     tasks: JoinSet<()>,
 }
 
@@ -45,30 +51,36 @@ impl Lanes {
     pub(super) fn assign(&mut self, mirror: &Arc<Mirror>, routes: Vec<Route>) {
         mirror.progress.assign(&routes);
         mirror.forget_ended_partitions();
-        let mut wanted: BTreeMap<Leaders, Vec<Route>> = BTreeMap::new();
+        let mut wanted: BTreeMap<Brokers, Vec<Route>> = BTreeMap::new();
         for route in routes {
-            wanted.entry((route.source.leader, route.copy.leader)).or_default().push(route);
+            let brokers = Brokers {
+                source_leader: route.source.leader,
+                target_leader: route.copy.leader,
+                nearby: nearby_replica(&mirror.source.admin, &route.source.name),
+            };
+            wanted.entry(brokers).or_default().push(route);
         }
-        self.running.retain(|leaders, (routes, task)| {
-            let stays = wanted.get(leaders) == Some(routes) && !task.is_finished();
+        self.running.retain(|brokers, (routes, task)| {
+            let stays = wanted.get(brokers) == Some(routes) && !task.is_finished();
             if !stays {
                 task.abort();
             }
             stays
         });
         while self.tasks.try_join_next().is_some() {}
-        for (leaders, routes) in wanted {
-            let start = || (routes.clone(), self.tasks.spawn(run(mirror.clone(), routes, self.removals)));
-            self.running.entry(leaders).or_insert_with(start);
+        for (brokers, routes) in wanted {
+            let reader = Reader::new(brokers.nearby.clone());
+            let start =
+                || (routes.clone(), self.tasks.spawn(run(mirror.clone(), routes, self.removals, reader)));
+            self.running.entry(brokers).or_insert_with(start);
         }
     }
 }
 
-async fn run(mirror: Arc<Mirror>, routes: Vec<Route>, removals: Removals) {
-    let mut session_id = 0;
+async fn run(mirror: Arc<Mirror>, routes: Vec<Route>, removals: Removals, mut reader: Reader) {
     loop {
         let due = mirror.wait_until_due(&routes).await;
-        let Err(error) = Lane::run(&mirror, &routes, due, removals, &mut session_id).await;
+        let Err(error) = Lane::run(&mirror, &routes, due, removals, &mut reader).await;
         routes.iter().for_each(|route| mirror.fail(route, &error));
     }
 }
@@ -116,7 +128,7 @@ impl<'m> Lane<'m> {
         routes: &'m [Route],
         mut due: Vec<&'m Route>,
         removals: Removals,
-        session_id: &mut i32,
+        reader: &mut Reader,
     ) -> Result<Infallible, Error> {
         let (source, target) = (
             connect(&mirror.source, &routes[0].source).await?,
@@ -126,8 +138,11 @@ impl<'m> Lane<'m> {
         loop {
             let cursors = lane.align(&due).await?;
             if !cursors.is_empty() {
-                let session = FetchSession::new(cursors, *session_id, removals);
-                lane.pump(session, mirror.progress.next_retry(routes), session_id).await?;
+                let (connection, rack) =
+                    reader.choose(&mirror.source, (routes[0].source.leader, &lane.source)).await;
+                let session = FetchSession::new(cursors, reader.session_id, removals);
+                let until = mirror.progress.next_retry(routes).into_iter().chain(reader.session_end()).min();
+                lane.pump(session, (&connection, &rack), until, reader).await?;
             }
             due = mirror.wait_until_due(routes).await;
         }
@@ -198,15 +213,16 @@ impl<'m> Lane<'m> {
     async fn pump(
         &self,
         session: FetchSession<'m>,
+        from: (&BrokerConnection, &str),
         until: Option<Instant>,
-        session_id: &mut i32,
+        reader: &mut Reader,
     ) -> Result<(), Error> {
         let (sender, receiver) = mpsc::channel(APPENDS_IN_FLIGHT_MAX);
         let mut acknowledging = std::pin::pin!(self.acknowledge(receiver));
         let fetched = tokio::select! {
             biased;
             ended = &mut acknowledging => return ended,
-            fetched = self.fetch(session, sender, until, session_id) => fetched,
+            fetched = self.fetch(session, from, sender, until, reader) => fetched,
         };
         // The last appends count even if the source is gone: group offsets wait for them.
         fetched.and(acknowledging.await)
@@ -215,9 +231,10 @@ impl<'m> Lane<'m> {
     async fn fetch(
         &self,
         mut session: FetchSession<'m>,
+        (connection, rack): (&BrokerConnection, &str),
         in_flight: mpsc::Sender<InFlight<'m>>,
         until: Option<Instant>,
-        session_id: &mut i32,
+        reader: &mut Reader,
     ) -> Result<(), Error> {
         let Mirror { source, target, flow, .. } = self.mirror;
         let bandwidth = &flow.bandwidth;
@@ -225,25 +242,44 @@ impl<'m> Lane<'m> {
             let began = Instant::now();
             let Ok(room) = in_flight.reserve().await else { return Ok(()) };
             bandwidth.ready().await;
-            let response = session.request().send(&self.source, Vec::new()).await.context(source.name())?;
-            source.check(response.error_code)?;
-            let round = self.take(&mut session, &response)?;
+            let response = Fetch { rack, ..session.request() }.send(connection, Vec::new()).await;
+            let response = response.context(source.name());
+            let response = response.and_then(|response| source.check(response.error_code).map(|()| response));
+            let response = response.inspect_err(|_| reader.failed())?;
+            let round = self.take(&mut session, &response, reader.reads_follower())?;
             bandwidth.spend(round.writes.iter().map(|(_, bytes)| bytes.len()).sum());
             if !round.writes.is_empty() {
                 room.send((target.send_writes(&self.target, round.writes).await?, round.copied));
             }
-            *session_id = response.session_id;
+            reader.session_id = response.session_id;
+            let is_over = until.is_some_and(|until| until <= Instant::now());
+            // A follower that has stopped sending although the leader has more may have lost its leader.
+            let is_stalled = || {
+                round.bytes == 0
+                    && reader.reads_follower()
+                    && self.mirror.progress.is_behind(session.routes())
+            };
+            if round.has_failure || is_over && is_stalled() {
+                reader.failed();
+            }
             session.answered(response.session_id, round.bytes, began.elapsed());
-            if round.has_failure || until.is_some_and(|until| until <= Instant::now()) {
+            if round.has_failure || is_over {
                 return Ok(());
             }
         }
     }
 
-    fn take(&self, session: &mut FetchSession<'m>, response: &Fetched) -> Result<Round<'m>, Error> {
+    fn take(
+        &self,
+        session: &mut FetchSession<'m>,
+        response: &Fetched,
+        is_follower: bool,
+    ) -> Result<Round<'m>, Error> {
         let (mirror, now_ms) = (self.mirror, self.mirror.now_ms());
         let mut round = Round::default();
-        mirror.progress.saw_source(now_ms);
+        if !is_follower {
+            mirror.progress.saw_source(now_ms);
+        }
         for data in &response.partitions {
             let too_old = || {
                 Error::new(format!(
@@ -270,7 +306,10 @@ impl<'m> Lane<'m> {
                     continue;
                 }
             }
-            mirror.progress.saw_source_end(route, data.high_watermark, now_ms);
+            match is_follower {
+                true => mirror.progress.saw_followers_end(route, data.high_watermark),
+                false => mirror.progress.saw_source_end(route, data.high_watermark, now_ms),
+            }
         }
         Ok(round)
     }

@@ -33,6 +33,7 @@ mod offsets;
 mod plan;
 mod progress;
 mod promote;
+mod reader;
 mod report;
 mod requests;
 mod settings;

@@ -40,3 +40,7 @@ pub(super) const OFFSETS_RECHECK: Duration = Duration::from_secs(60);
 pub(super) const LEFTOVER_KEYS_MAX: usize = 4_000_000;
 /// A comparison waits for a copy that is behind while it advances within this time.
 pub(super) const CATCH_UP_LOOK: Duration = Duration::from_millis(300);
+/// After a failure at the replica in the mirror's rack, the leader is read for this long.
+pub(super) const FOLLOWER_PAUSE: Duration = Duration::from_secs(30);
+/// A follower's end may be outdated, so the leader is asked for its own after this time.
+pub(super) const FOLLOWER_SESSION: Duration = Duration::from_secs(5);

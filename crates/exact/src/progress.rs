@@ -129,6 +129,16 @@ impl Progress {
         self.with(route, |it| it.source_end_offset = Some(end_offset));
     }
 
+    /// A follower may be behind, so its end only raises the one that is known.
+    pub(super) fn saw_followers_end(&self, route: &Route, end_offset: i64) {
+        self.with(route, |it| it.source_end_offset = it.source_end_offset.max(Some(end_offset)));
+    }
+
+    /// Whether one of these copies ends before its source.
+    pub(super) fn is_behind<'r>(&self, mut routes: impl Iterator<Item = &'r Route>) -> bool {
+        routes.any(|route| self.with(route, |it| it.end_offset < it.source_end_offset) == Some(true))
+    }
+
     pub(super) fn appended(&self, route: &Route, end_offset: i64) {
         self.with(route, |it| (it.end_offset, it.failures, it.problem) = (Some(end_offset), 0, None));
     }

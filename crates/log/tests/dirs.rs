@@ -338,6 +338,23 @@ fn a_cut_that_cannot_be_written_down_ends_all_changes() {
     assert!(replica.log.is_failed());
 }
 
+#[test]
+fn a_cut_on_a_full_disk_drops_the_recovery_points() {
+    let disk = SimulatedDisk::seeded(1);
+    let dirs = formatted(&disk, &["/a"]);
+    load(&dirs, 1);
+    let replica = create(&dirs, 0);
+    (0..4).for_each(|_| append(&replica, "a"));
+    replica.log.flush(4).unwrap();
+    dirs.checkpoint_offsets().unwrap();
+    let has_recovery_points =
+        || disk.list(Path::new("/a")).unwrap().iter().any(|it| it.name == "recovery-point-offset-checkpoint");
+    assert!(has_recovery_points() && replica.log.truncate_to(3, 0).unwrap());
+    disk.set_capacity(disk.used_bytes());
+    dirs.checkpoint_cut(&replica.log).unwrap();
+    assert!(!has_recovery_points() && !replica.log.is_failed() && dirs.directories()[0].is_online());
+}
+
 /// Elsewhere a full disk passes. A log that takes no more changes does not, and nobody would miss it while
 /// its directory is online.
 #[test]
@@ -349,6 +366,7 @@ fn a_cut_that_cannot_be_written_down_on_a_full_disk_takes_the_directory_offline(
     (0..4).for_each(|_| append(&replica, "a"));
     assert!(replica.log.truncate_to(3, 0).unwrap());
     disk.set_capacity(disk.used_bytes());
+    disk.inject(Fault::always(Operation::Name, "offset-checkpoint", io::ErrorKind::StorageFull));
     assert!(dirs.checkpoint_cut(&replica.log).unwrap_err().is_full());
     assert!(replica.log.is_failed() && !dirs.directories()[0].is_online());
 }

@@ -249,6 +249,7 @@ impl MirrorFile {
         for (name, value) in own.iter().filter(|(name, _)| is_connection_setting(name)) {
             settings.extend(CLIENTS.map(|client| (format!("{client}.{name}"), value.clone())));
         }
+        settings.extend(own.get("client.rack").map(|rack| ("consumer.client.rack".to_owned(), rack.clone())));
         settings.extend(own);
         settings
     }

@@ -80,6 +80,12 @@ impl Flow {
     pub fn admin_config(&self, side: Side) -> Result<AdminConfig, Error> {
         let mut config = AdminConfig::default();
         config.client.default_api_timeout_ms = self.config.get("admin.timeout.ms")?;
+        // An exact mirror fetches through its admin client.
+        let mut consumer = self.config.with_prefix("consumer.");
+        consumer.extend(self.config.with_prefix("source.consumer."));
+        if let Some(rack) = consumer.get("client.rack").filter(|_| side == Side::Source) {
+            config.set("client.rack", rack).context("the consumer's rack")?;
+        }
         self.configure(side, "admin", &mut |name, value| config.set(name, value))?;
         Ok(config)
     }

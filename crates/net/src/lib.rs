@@ -17,7 +17,7 @@ mod inbound;
 mod network;
 mod outbound;
 pub mod peer;
-mod resolver;
+pub mod resolver;
 mod security_settings;
 mod stream;
 pub mod tls;

@@ -69,19 +69,26 @@ pub struct Accepted {
 
 enum Unattached {
     Tcp(Arc<std::net::TcpStream>),
-    Other(Stream),
+    Other(Stream, Option<Cutter>),
 }
 
 impl Accepted {
     /// A connection that any thread can serve.
     pub fn new(peer: SocketAddr, stream: Stream) -> Self {
-        Self { peer, stream: Unattached::Other(stream) }
+        Self { peer, stream: Unattached::Other(stream, None) }
     }
 
-    /// Returns a cutter for a kernel socket, which works until [`Accepted::attach`].
+    /// The same for one that another thread can end.
+    pub fn with_cutter(peer: SocketAddr, stream: Stream, cutter: Cutter) -> Self {
+        Self { peer, stream: Unattached::Other(stream, Some(cutter)) }
+    }
+
+    /// Returns a cutter. That of a kernel socket works until [`Accepted::attach`].
     pub fn cutter(&self) -> Option<Cutter> {
-        let Unattached::Tcp(socket) = &self.stream else { return None };
-        Some(Cutter(Arc::<std::net::TcpStream>::downgrade(socket)))
+        match &self.stream {
+            Unattached::Tcp(socket) => Some(Cutter::of_socket(Arc::downgrade(socket))),
+            Unattached::Other(_, cutter) => cutter.clone(),
+        }
     }
 
     /// Makes the connection one of the current thread's: its readiness is watched by this thread's runtime.
@@ -95,7 +102,7 @@ impl Accepted {
                 let socket = Arc::try_unwrap(socket).or_else(|being_cut| being_cut.try_clone())?;
                 Ok(Stream::Tcp(Arc::new(TcpStream::from_std(socket)?)))
             }
-            Unattached::Other(stream) => Ok(stream),
+            Unattached::Other(stream, _) => Ok(stream),
         }
     }
 }

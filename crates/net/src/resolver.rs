@@ -13,9 +13,10 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 /// How glibc and musl say that a name has no address. The standard library passes on only the text.
 const NO_SUCH_NAME: [&str; 4] = [
@@ -25,7 +26,7 @@ const NO_SUCH_NAME: [&str; 4] = [
     "Name has no usable address",
 ];
 
-static SYSTEM: LazyLock<Arc<Resolver>> = LazyLock::new(|| Resolver::new(Box::new(ask_the_system), LIMITS));
+static SYSTEM: LazyLock<Arc<Resolver>> = LazyLock::new(|| Resolver::new(on_a_thread(ask_the_system)));
 
 const LIMITS: Limits = Limits {
     fresh: Duration::from_secs(1),
@@ -47,10 +48,14 @@ struct Limits {
     look_ups_max: usize,
 }
 
-/// Asks for a name's addresses, and blocks until the answer. `NotFound` means that the name has none.
-type Ask = Box<dyn Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync>;
+/// Takes the addresses of a name. `NotFound` means that the name has none.
+pub type Answer = Box<dyn FnOnce(io::Result<Vec<SocketAddr>>) + Send>;
 
-struct Resolver {
+/// Begins the look-up of a name. The answer must come after the return.
+pub type Ask = Box<dyn Fn(&str, Answer) -> io::Result<()> + Send + Sync>;
+
+/// The names that a process has looked up. Only a simulation needs another one than that of [`resolve`].
+pub struct Resolver {
     ask: Ask,
     limits: Limits,
     names: Mutex<BTreeMap<String, Name>>,
@@ -94,11 +99,20 @@ pub(crate) fn is_looking_up(host: &str) -> bool {
 }
 
 impl Resolver {
-    fn new(ask: Ask, limits: Limits) -> Arc<Self> {
+    /// Returns a resolver that knows no name yet.
+    pub fn new(ask: Ask) -> Arc<Self> {
+        Self::with_limits(ask, LIMITS)
+    }
+
+    fn with_limits(ask: Ask, limits: Limits) -> Arc<Self> {
         Arc::new(Self { ask, limits, names: Mutex::default() })
     }
 
-    async fn addresses(self: &Arc<Self>, host: &str) -> io::Result<Vec<SocketAddr>> {
+    /// Returns the addresses of a name, with port 0.
+    ///
+    /// # Errors
+    /// As [`resolve`].
+    pub async fn addresses(self: &Arc<Self>, host: &str) -> io::Result<Vec<SocketAddr>> {
         if let Some(Wait { mut look_up, limit }) = self.refresh(host) {
             let ended = look_up.ended.changed();
             match limit {
@@ -147,15 +161,14 @@ impl Resolver {
         }
         let (end, ended) = watch::channel(());
         let (resolver, asked, started_at) = (self.clone(), host.to_owned(), Instant::now());
-        // A runtime would wait for a blocking task of its own when it shuts down.
-        let spawned = std::thread::Builder::new().name("klamm-look-up".to_owned()).spawn(move || {
-            let answer = (resolver.ask)(&asked);
+        let store = move |answer| {
             resolver.store(&asked, answer, started_at.elapsed());
             drop(end);
-        });
+        };
+        let begun = (self.ask)(host, Box::new(store));
         let name = names.entry(host.to_owned()).or_default();
-        match spawned {
-            Ok(_) => name.running = Some(LookUp { started_at, ended }),
+        match begun {
+            Ok(()) => name.running = Some(LookUp { started_at, ended }),
             Err(error) => name.failure = Some(Arc::new(error)),
         }
     }
@@ -197,6 +210,16 @@ struct Wait {
     limit: Option<Duration>,
 }
 
+/// Gives each look-up a thread. A runtime would wait for a blocking task of its own when it shuts down.
+fn on_a_thread(look_up: impl Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync + 'static) -> Ask {
+    let look_up = Arc::new(look_up);
+    Box::new(move |host, answer| {
+        let (look_up, host) = (look_up.clone(), host.to_owned());
+        let thread = std::thread::Builder::new().name("klamm-look-up".to_owned());
+        thread.spawn(move || answer(look_up(&host))).map(drop)
+    })
+}
+
 fn ask_the_system(host: &str) -> io::Result<Vec<SocketAddr>> {
     match (host, 0).to_socket_addrs() {
         Ok(addresses) => Ok(addresses.collect()),
@@ -236,7 +259,7 @@ mod tests {
             let (answers, received) = mpsc::channel();
             let received = Mutex::new(received);
             let ask = move |_: &str| received.lock().unwrap().recv().unwrap_or_else(|_| Ok(Vec::new()));
-            Self { resolver: Resolver::new(Box::new(ask), limits), answers }
+            Self { resolver: Resolver::with_limits(on_a_thread(ask), limits), answers }
         }
 
         /// Asks once, and gives up at once. Returns the answer if there was one.

@@ -14,6 +14,7 @@
 pub mod activity;
 pub mod backups;
 pub mod balance;
+pub mod cost;
 pub mod definitions;
 pub mod doctor;
 mod error;

@@ -137,6 +137,9 @@ pub struct Condition {
     /// The followers for which its compaction keeps the most tombstones and markers.
     #[serde(default)]
     pub held_compactions: Vec<HeldCompaction>,
+    /// One sentence for each leader whose relayed topics are replicated directly, because the store fails.
+    #[serde(default)]
+    pub relay_troubles: Vec<String>,
 }
 
 /// A client that takes producer ids from a broker.

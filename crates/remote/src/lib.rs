@@ -21,8 +21,8 @@ use object_store::local::LocalFileSystem;
 pub use crate::clouds::{Proxy, S3Access};
 pub use crate::place::{Place, aws_credentials, settings};
 pub use crate::role::Role;
-use crate::store::Store;
 pub use crate::store::describe;
+use crate::store::{Store, Urgency};
 
 /// Settings that describe no usable store.
 #[derive(Debug, thiserror::Error)]
@@ -41,8 +41,16 @@ impl OpenError {
 /// # Errors
 /// A setting is missing or wrong, or a file that it names cannot be read.
 pub fn open(config: &RemoteConfig) -> Result<Arc<dyn RemoteStore>, OpenError> {
+    open_for(config, Urgency::Background)
+}
+
+fn open_for(config: &RemoteConfig, urgency: Urgency) -> Result<Arc<dyn RemoteStore>, OpenError> {
     let objects: Arc<dyn ObjectStore> = match config.store.as_deref() {
-        Some("folder") => return folder(config),
+        Some("folder") => return folder(config, urgency),
+        // The relay has checksums of its own, and a SHA-256 of every byte would cost more than the replication.
+        Some("s3") if urgency == Urgency::Prompt => {
+            Arc::new(clouds::s3(config, &[("aws_unsigned_payload", "true")])?)
+        }
         Some("s3") => Arc::new(clouds::s3(config, &[])?),
         Some("gcs") => Arc::new(clouds::gcs(config, &[])?),
         Some("azure") => Arc::new(clouds::azure(config, &[])?),
@@ -50,17 +58,17 @@ pub fn open(config: &RemoteConfig) -> Result<Arc<dyn RemoteStore>, OpenError> {
     };
     let at = config.endpoint.as_ref().or(config.store.as_ref()).map_or("", String::as_str);
     let address = format!("bucket {} at {at}", clouds::bucket(config)?);
-    Ok(Arc::new(Store::start(objects, None, address, config)?))
+    Ok(Arc::new(Store::start(objects, None, address, config, urgency)?))
 }
 
 /// The folder is not created: a missing one is more likely a volume that is not mounted.
-fn folder(config: &RemoteConfig) -> Result<Arc<dyn RemoteStore>, OpenError> {
+fn folder(config: &RemoteConfig, urgency: Urgency) -> Result<Arc<dyn RemoteStore>, OpenError> {
     let path = required(&config.folder, "klamm.remote.folder")?;
     let files = LocalFileSystem::new_with_prefix(path).ok().filter(|_| Path::new(path).is_dir());
     let files = files
         .ok_or_else(|| OpenError(format!("klamm.remote.folder: {path} is no folder; create or mount it")))?;
-    let files = Arc::new(files.with_fsync(true));
-    Ok(Arc::new(Store::start(files.clone(), Some(files), format!("folder {path}"), config)?))
+    let files = Arc::new(files.with_fsync(urgency == Urgency::Background));
+    Ok(Arc::new(Store::start(files.clone(), Some(files), format!("folder {path}"), config, urgency)?))
 }
 
 fn failed(subject: &str, reason: impl std::fmt::Display) -> OpenError {

@@ -16,6 +16,7 @@ use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
+use tokio::task::AbortHandle;
 
 use crate::OpenError;
 
@@ -28,11 +29,30 @@ const NICENESS: i32 = 5;
 /// An operation with its retries and pages ends after this many request time-outs, also on a hanging mount.
 const TIMEOUTS_PER_OPERATION: u32 = 10;
 
+/// Who waits for a store's requests.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Urgency {
+    /// The tier: its threads give way to those that serve clients.
+    Background,
+    /// Producers of relayed topics: a request ends when its reply is dropped.
+    Prompt,
+}
+
+/// Ends a task when it is dropped.
+struct Abort(AbortHandle);
+
+impl Drop for Abort {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
 pub(crate) struct Store {
+    config: RemoteConfig,
+    urgency: Urgency,
     objects: Arc<dyn ObjectStore>,
     /// The same, if it is a folder.
     files: Option<Arc<LocalFileSystem>>,
-    prefix: String,
     address: String,
     patience: Duration,
     /// Each thread ends when its sender is dropped.
@@ -46,14 +66,23 @@ impl Store {
         files: Option<Arc<LocalFileSystem>>,
         address: String,
         config: &RemoteConfig,
+        urgency: Urgency,
     ) -> Result<Self, OpenError> {
         let count =
             std::thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(CORES_PER_THREAD));
-        let threads = (0..count).map(|_| start_thread()).collect::<io::Result<_>>();
+        let threads = (0..count).map(|_| start_thread(urgency)).collect::<io::Result<_>>();
         let threads = threads.map_err(|error| OpenError(format!("cannot start a thread: {error}")))?;
         let patience = Duration::from_millis(config.request_timeout_ms as u64) * TIMEOUTS_PER_OPERATION;
-        let prefix = config.prefix.clone();
-        Ok(Self { objects, files, prefix, address, patience, threads, turn: AtomicUsize::new(0) })
+        Ok(Self {
+            config: config.clone(),
+            urgency,
+            objects,
+            files,
+            address,
+            patience,
+            threads,
+            turn: AtomicUsize::new(0),
+        })
     }
 
     fn run<T, F>(
@@ -66,11 +95,13 @@ impl Store {
         T: Send + 'static,
         F: Future<Output = object_store::Result<T>> + Send + 'static,
     {
-        let request = request(self.objects.clone(), Path::from(format!("{}/{key}", self.prefix)));
+        let request = request(self.objects.clone(), Path::from(format!("{}/{key}", self.config.prefix)));
         let (key, address, patience) = (key.to_owned(), self.address.clone(), self.patience);
         let (thread, _) = &self.threads[self.turn.fetch_add(1, Ordering::Relaxed) % self.threads.len()];
         let running = thread.spawn(async move { tokio::time::timeout(patience, request).await });
+        let abort = (self.urgency == Urgency::Prompt).then(|| Abort(running.abort_handle()));
         Box::pin(async move {
+            let _abort = abort;
             let reason = match running.await {
                 Ok(Ok(Ok(answer))) => return Ok(answer),
                 Ok(Ok(Err(object_store::Error::NotFound { .. }))) if verb == "read" => {
@@ -124,6 +155,11 @@ impl RemoteStore for Store {
             Ok(())
         })
     }
+
+    fn prompt(&self) -> Option<Arc<dyn RemoteStore>> {
+        let opened = crate::open_for(&self.config, Urgency::Prompt);
+        opened.inspect_err(|error| tracing::warn!("the relay shares the client of the tier: {error}")).ok()
+    }
 }
 
 impl fmt::Display for Store {
@@ -163,7 +199,7 @@ fn give_way() {
     }
 }
 
-fn start_thread() -> io::Result<(Handle, oneshot::Sender<()>)> {
+fn start_thread(urgency: Urgency) -> io::Result<(Handle, oneshot::Sender<()>)> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .thread_name("klamm-remote")
@@ -171,7 +207,9 @@ fn start_thread() -> io::Result<(Handle, oneshot::Sender<()>)> {
         .build()?;
     let (handle, (stop, stopped)) = (runtime.handle().clone(), oneshot::channel());
     std::thread::Builder::new().name("klamm-remote".to_owned()).spawn(move || {
-        give_way();
+        if urgency == Urgency::Background {
+            give_way();
+        }
         runtime.block_on(stopped)
     })?;
     Ok((handle, stop))

@@ -29,6 +29,8 @@ pub struct FollowerFetch {
     pub fetch_offset: i64,
     /// Where its log starts.
     pub log_start_offset: i64,
+    /// The end of the records that it can have so far, if later ones are on their way through the store.
+    pub offered_end_offset: Option<i64>,
 }
 
 /// An offset of a follower that has not fetched yet.
@@ -92,9 +94,11 @@ impl FollowerState {
 
     /// Records a fetch. A follower that fetches from the log end is caught up. One that fetches
     /// from what was the log end at its previous fetch was caught up at that time. Without the
-    /// second rule, constant writes would push every follower out of the ISR.
+    /// second rule, constant writes would push every follower out of the ISR. Records that the relay
+    /// withholds do not count, for the same reason.
     pub(crate) fn note_fetch(&mut self, fetch: FollowerFetch, moment: LogPosition) {
-        if fetch.fetch_offset >= moment.end_offset {
+        let end_offset = fetch.offered_end_offset.map_or(moment.end_offset, |end| end.min(moment.end_offset));
+        if fetch.fetch_offset >= end_offset {
             self.caught_up_ms = self.caught_up_ms.max(moment.now_ms);
         } else if fetch.fetch_offset >= self.leader_end_offset {
             self.caught_up_ms = self.caught_up_ms.max(self.last_fetch_ms);
@@ -105,7 +109,7 @@ impl FollowerState {
         self.log_start_offset = fetch.log_start_offset;
         self.fetched_epoch = Some(fetch.broker_epoch);
         self.last_fetch_ms = moment.now_ms;
-        self.leader_end_offset = self.leader_end_offset.max(moment.end_offset);
+        self.leader_end_offset = self.leader_end_offset.max(end_offset);
     }
 
     /// Whether it had all that the leader has a short while ago.

@@ -5,6 +5,7 @@
 //! - [`Fetcher`]: what a follower's broker asks a leader's broker for, in one session.
 //! - [`FetchSessions`]: what each client fetches (KIP-227), so that a request names only what changed and an answer holds only what is
 //!   new.
+//! - [`relay`]: which records a leader sends through the object store, and which directly.
 //! - [`share`]: what share groups have of a partition, and their sessions (KIP-932).
 //! - [`tier`]: the segments in tiered storage, and what is copied, evicted and removed next (KIP-405).
 //! - [`Throttle`]: a bound on the bytes of replication.
@@ -19,6 +20,7 @@ mod fetcher;
 pub mod follower;
 mod follower_state;
 mod leader;
+pub mod relay;
 pub mod share;
 mod throttle;
 pub mod tier;

@@ -398,7 +398,8 @@ impl Cluster {
         machine.health.set(None);
         machine.overload.set(None);
         machine.disk.set_capacity(CAPACITY_BYTES);
-        machine.disk.set_open_files_max(u64::MAX);
+        machine.disk.set_open_files_max(machine.descriptors_max.unwrap_or(u64::MAX));
+        machine.name_server.iter().for_each(|server| server.set(None));
         machine.disk_delay_ms_max.store(DISK_DELAY_MS_MAX, Ordering::Relaxed);
     }
 

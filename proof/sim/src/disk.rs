@@ -17,6 +17,9 @@ use crate::process::Process;
 use crate::sickness::Health;
 use crate::trace::Trace;
 
+/// The error of a process that has no descriptor left.
+const EMFILE: i32 = 24;
+
 /// A process's view of the disk.
 #[derive(Clone)]
 pub(crate) struct ProcessDisk {
@@ -32,6 +35,8 @@ pub(crate) struct ProcessDisk {
     pub(crate) node: usize,
     /// See [`Machine::is_crowded`](crate::machine::Machine::is_crowded).
     pub(crate) is_crowded: bool,
+    /// Whether only connections can have used up the descriptors, which they must not.
+    pub(crate) must_have_descriptors: bool,
     /// Whether the machine is sick.
     pub(crate) health: Health,
 }
@@ -48,6 +53,15 @@ impl ProcessDisk {
             return Err(io::Error::other("the process is dead"));
         }
         let result = act();
+        if self.must_have_descriptors
+            && result.as_ref().is_err_and(|error| error.raw_os_error() == Some(EMFILE))
+        {
+            self.trace.violation(format_args!(
+                "connections leave node {} no descriptor for {}",
+                self.node,
+                path.display()
+            ));
+        }
         match &result {
             Ok(_) => self.trace.detail(format_args!("disk {} {what} {}", self.node, path.display())),
             Err(error) => {

@@ -21,6 +21,10 @@ pub enum Focus {
     Dwindling,
     /// One broker has a full, slow or frozen disk, or is cut off, also one way. It must give way and come back.
     Sick,
+    /// Idle connections flood the brokers, whose sockets and files share few descriptors.
+    Storm,
+    /// Nothing fails, but for the object store.
+    Calm,
     /// A few kinds and the settings are drawn. A misfortune hits one, two or all nodes, and may wait for an event.
     Swarm,
     /// The same with few misfortunes that last up to hours, beside slow clients.
@@ -47,14 +51,14 @@ impl Focus {
 
     /// Returns by how much misfortunes and clients are slowed down.
     pub(crate) fn stretch(self) -> u64 {
-        if self == Self::Long { 300 } else { 1 }
+        if self == Self::Long { 600 } else { 1 }
     }
 
     /// Returns in how many of a hundred runs the nodes flush before they answer.
     pub(crate) fn durable_percent(self) -> u64 {
         match self {
             Self::Mixed | Self::Failover | Self::Deposed | Self::Stranded | Self::Sick => 60,
-            Self::Swarm | Self::Long => 60,
+            Self::Swarm | Self::Long | Self::Storm | Self::Calm => 60,
             Self::Dwindling => 30,
             Self::Power => 100,
             Self::Unflushed => 0,
@@ -75,13 +79,16 @@ impl Focus {
         match self {
             Self::Swarm | Self::Long => &[
                 Kill, Kill, Power, Restart, Fall, Shortage, IoError, Clock, Cut, Weather, SlowDisk, Pause,
-                DiskFails, Block, Block, Sick, Sick, Sick, Reject, Overload, Overload,
+                DiskFails, Block, Block, Sick, Sick, Sick, Reject, Overload, Overload, Storm, LookUps,
+                LookUps,
             ],
             Self::Mixed => &[
                 Kill, Kill, Power, Restart, Fall, Shortage, IoError, Clock, Cut, Cut, Weather, SlowDisk,
                 Pause, Heal, DiskFails, Block, Block, Block, Block,
             ],
             Self::Deposed | Self::Stranded | Self::Sick => &[Cut, Cut, Pause, Clock],
+            Self::Storm => &[Storm, Storm, Heal, Restart],
+            Self::Calm => &[Heal],
             Self::Dwindling => &[Cut, SlowDisk, Clock],
             Self::Power => &[Power, Power, Fall, SlowDisk],
             Self::Unflushed => &[Power, Power, Fall, Weather, Block],
@@ -110,4 +117,6 @@ pub(crate) enum Kind {
     Sick,
     Reject,
     Overload,
+    Storm,
+    LookUps,
 }

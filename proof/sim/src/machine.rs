@@ -8,7 +8,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use klamm_broker::environment::Environment;
-use klamm_broker::{FormatOptions, InitialControllers};
+use klamm_broker::{Bounds, FormatOptions, InitialControllers};
 use klamm_config::load::{Loaded, Options, load};
 use klamm_log::disk::Disk;
 use klamm_log::disk::simulated::{self, SimulatedDisk};
@@ -17,7 +17,7 @@ use klamm_node::{Launch, Node};
 
 use crate::clock::WallClock;
 use crate::disk::ProcessDisk;
-use crate::network::{Host, Net, Party};
+use crate::network::{Host, NameServer, Net, Party};
 use crate::overload::Overload;
 use crate::plants::Plants;
 use crate::process::{DISK_DELAY_MS_MAX, OneThread, Process};
@@ -59,6 +59,12 @@ pub(crate) struct Machine {
     /// Whether the node treats its few partitions as many: it parks them, closes their files and summarizes them.
     /// It also treats its few requests as many, and gathers its answers.
     pub(crate) is_crowded: bool,
+    /// The broker's bounds.
+    pub(crate) bounds: Bounds,
+    /// The limit of descriptors that its sockets and files share; `None` if sockets take none.
+    pub(crate) descriptors_max: Option<u64>,
+    /// `None` if its look-ups never go wrong.
+    pub(crate) name_server: Option<NameServer>,
     /// Whether it is sick.
     pub(crate) health: Health,
     /// Whether its work takes time.
@@ -137,6 +143,8 @@ impl Machine {
                 name: name(party),
                 party,
                 process: Some(process.clone()),
+                descriptors: self.descriptors_max.map(|_| self.disk.clone()),
+                resolver: self.name_server.as_ref().map(NameServer::resolver),
             }),
             disk: Arc::new(self.view()),
             clock: Arc::new(self.clock.clone()),
@@ -145,7 +153,8 @@ impl Machine {
                 process,
                 dice: self.dice.clone(),
                 disk_delay_ms_max,
-                is_crowded: self.is_crowded,
+                bounds: self.bounds,
+                sockets_take_descriptors: self.descriptors_max.is_some(),
                 health: self.health.clone(),
                 overload: self.overload.clone(),
             }),
@@ -161,7 +170,8 @@ impl Machine {
             trace: self.trace.clone(),
             plants,
             node: self.node,
-            is_crowded: self.is_crowded,
+            is_crowded: self.is_crowded && self.descriptors_max.is_none(),
+            must_have_descriptors: self.descriptors_max.is_some(),
             health: self.health.clone(),
         }
     }
@@ -220,6 +230,8 @@ pub(crate) fn machine(seed: u64, node: usize, workload: &Workload, plants: &Plan
         crate::balancer::SETTINGS.iter().filter(|_| workload.is_balanced()).map(|it| (*it).to_owned()),
     );
     settings.extend(store.iter().flat_map(|_| workload.tier_settings()));
+    settings.extend(workload.rack_settings(node));
+    let is_crowded = Dice::new(seed, "crowded").percent(33);
     let options =
         simulated::Options { seed: dice.next(), capacity_bytes: CAPACITY_BYTES, ..Default::default() };
     Machine {
@@ -234,7 +246,10 @@ pub(crate) fn machine(seed: u64, node: usize, workload: &Workload, plants: &Plan
         settings,
         listen: (layout.shape == Shape::One).then(|| broker_address(node)),
         store: store.as_ref().map(|store| plants.store_of(node, store)),
-        is_crowded: Dice::new(seed, "crowded").percent(33),
+        is_crowded,
+        bounds: crate::settings::bounds(seed, false, is_crowded),
+        descriptors_max: None,
+        name_server: None,
         health: Health::default(),
         overload: Overload::new(Dice::new(seed, &format!("overload {node}"))),
         process: Arc::default(),

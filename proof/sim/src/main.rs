@@ -99,11 +99,12 @@ fn main() -> ExitCode {
         let fits = |shape| arguments.nodes.is_none_or(|nodes| (nodes == Shape::One) == (shape == Shape::One));
         let fitting = plants::ALL.iter().filter(|bug| fits(bug.shape));
         let fitting = fitting.filter(|bug| arguments.suite.is_none_or(|suite| suite == bug.suite));
-        let found = fitting.map(|bug| find(&arguments, bug.plant));
+        let verdicts = CleanVerdicts::default();
+        let found = fitting.map(|bug| find(&arguments, bug.plant, &verdicts));
         // All are looked for, also behind one that is not found.
         found.collect::<Vec<bool>>().into_iter().all(|is_found| is_found)
     } else if let Some(plant) = arguments.plant {
-        find(&arguments, plant)
+        find(&arguments, plant, &CleanVerdicts::default())
     } else if let Some(file) = &arguments.explore {
         explore(&arguments, file)
     } else if let Some(file) = &arguments.kept {
@@ -140,16 +141,24 @@ impl Arguments {
     }
 }
 
+/// Whether each run, by its flags, passes without a planted bug. Many bugs are found by the same run.
+type CleanVerdicts = Mutex<BTreeMap<String, bool>>;
+
 /// Looks for a planted bug with one seed after the other. A seed counts only if it passes without the bug.
-fn find(arguments: &Arguments, plant: Plant) -> bool {
+fn find(arguments: &Arguments, plant: Plant, verdicts: &CleanVerdicts) -> bool {
     let (began, name) = (Instant::now(), plant.description().name);
     let findings = Mutex::new(BTreeMap::new());
     let violation = |scenario: &Scenario| simulate(scenario).recorded.violations.into_iter().next();
     let failed = run_all(arguments, arguments.seeds(), true, |seed| {
         let scenario = arguments.scenario(seed, Some(plant));
-        let found =
-            violation(&scenario).filter(|_| violation(&Scenario { plant: None, ..scenario }).is_none());
-        let Some(found) = found else { return true };
+        let Some(found) = violation(&scenario) else { return true };
+        let (flags, clean) = (scenario.flags(), Scenario { plant: None, ..scenario });
+        let known = verdicts.lock().get(&flags).copied();
+        let is_clean = known.unwrap_or_else(|| violation(&clean).is_none());
+        verdicts.lock().insert(flags, is_clean);
+        if !is_clean {
+            return true;
+        }
         findings.lock().insert(seed, found);
         false
     });

@@ -14,8 +14,8 @@ use crate::random::Dice;
 
 /// The threads of a node that serve connections.
 pub(crate) const WORKERS: usize = 2;
-/// The workers, the control thread and the watch.
-const THREADS: usize = WORKERS + 2;
+/// The workers, the control thread, the watch and the spare thread.
+const THREADS: usize = WORKERS + 3;
 
 /// How long steps take.
 #[derive(Clone, Copy, Debug)]
@@ -52,6 +52,7 @@ impl Overload {
             Place::Worker(number) => number % WORKERS,
             Place::Control => WORKERS,
             Place::Watch => WORKERS + 1,
+            Place::Spare => WORKERS + 2,
         };
         Box::new(move || {
             let mut task = task();

@@ -15,6 +15,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
+use klamm_broker::Bounds;
 use klamm_broker::environment::{Executors, LocalTask, Place, TaskMaker};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
@@ -233,8 +234,10 @@ pub(crate) struct OneThread {
     pub(crate) dice: Dice,
     /// The longest wait in milliseconds.
     pub(crate) disk_delay_ms_max: Arc<AtomicU64>,
-    /// See [`Machine::is_crowded`](crate::machine::Machine::is_crowded).
-    pub(crate) is_crowded: bool,
+    /// The broker's bounds.
+    pub(crate) bounds: Bounds,
+    /// Whether sockets and files share a limit.
+    pub(crate) sockets_take_descriptors: bool,
     /// Whether the machine is sick.
     pub(crate) health: Health,
     /// Whether its work takes time.
@@ -248,23 +251,20 @@ impl Executors for OneThread {
 
     fn spawn(&self, place: Place, task: TaskMaker) {
         let task = self.overload.gate(place, task);
-        self.process.spawn(if place == Place::Watch { task } else { self.health.gate(task) });
+        let never_writes = matches!(place, Place::Watch | Place::Spare);
+        self.process.spawn(if never_writes { task } else { self.health.gate(task) });
     }
 
     fn disk_threads(&self, _: usize) -> usize {
         1
     }
 
-    fn large_session_partitions(&self) -> usize {
-        if self.is_crowded { 1 } else { usize::MAX }
-    }
-
-    fn busy_requests_per_second(&self) -> u64 {
-        if self.is_crowded { 1 } else { u64::from(u32::MAX) }
+    fn bounds(&self) -> Bounds {
+        self.bounds
     }
 
     fn sockets_take_descriptors(&self) -> bool {
-        false
+        self.sockets_take_descriptors
     }
 
     fn run_computing(&self, work: Box<dyn FnOnce() + Send>) {

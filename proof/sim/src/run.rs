@@ -15,14 +15,14 @@ use crate::check::{Checks, LOOK_EVERY, differences, lost_by_compaction};
 use crate::cluster::Cluster;
 use crate::focus::Focus;
 use crate::machine::{Machine, machine};
-use crate::network::{Cut, Net, Party};
+use crate::network::{Cut, NameServer, Net, Party};
 use crate::panics;
 use crate::plants::Plants;
 use crate::random::Dice;
 use crate::scenario::{Outcome, Scenario, Without};
 use crate::schedule::{Misfortune, Schedule, Step};
 use crate::settings;
-use crate::shape::{LOG_DIRS, Layout, MIN_ISR, Shape, name};
+use crate::shape::{LOG_DIRS, Layout, MIN_ISR, Shape, broker_address, name};
 use crate::sickness::{self, Sickness};
 use crate::states::{self, States};
 use crate::store::Store;
@@ -38,6 +38,12 @@ const END_OF_CLIENTS: Duration = Duration::from_secs(90);
 /// How long a misfortune waits for its event, and how often it looks for it.
 const TRIGGER_PATIENCE: Duration = Duration::from_millis(1500);
 const TRIGGER_LOOK_EVERY: Duration = Duration::from_millis(2);
+
+/// So many of a hundred clusters relay their topics, whatever their suite.
+const RELAYED_PERCENT: u64 = 25;
+
+/// The descriptors of a node in a run with a storm. They are enough for all other clients.
+const STORM_DESCRIPTORS_MAX: u64 = 400;
 
 /// Runs a scenario on the current thread.
 ///
@@ -87,10 +93,15 @@ impl Run {
         let schedule = Schedule::draw(&dice, scenario, is_durable);
         let has_dynamic_voters = shape != Shape::One && Dice::new(seed, "quorum").percent(50);
         let layout = Layout { shape, has_dynamic_voters, is_durable, min_isr };
-        let store = suite.is_tiered().then(|| Store::new(seed, plants.clone(), trace.clone()));
+        let is_relayed = shape != Shape::One
+            && (suite == Suite::Relay || Dice::new(seed, "relay").percent(RELAYED_PERCENT));
+        let store =
+            (suite.is_tiered() || is_relayed).then(|| Store::new(seed, plants.clone(), trace.clone()));
         let mut workload =
             Workload::new(seed, suite, layout, net.clone(), checks.clone(), trace.clone(), store);
         workload.is_stranded = scenario.is_stranded();
+        workload.is_relayed = is_relayed;
+        workload.is_calm = focus == Focus::Calm;
         workload.stretch = focus.stretch();
         workload.has_clock_jumps = schedule.clock_jumps_ms() > 0;
         let machine = |node| {
@@ -99,6 +110,10 @@ impl Run {
                 sickness::SETTINGS.iter().filter(|_| focus == Focus::Sick).map(|it| (*it).to_owned()),
             );
             machine.settings.extend(focus.is_swarm().then(|| settings::drawn(seed)).into_iter().flatten());
+            machine.bounds = settings::bounds(seed, focus.is_swarm(), machine.is_crowded);
+            machine.name_server = schedule.has_look_ups().then(NameServer::default);
+            machine.descriptors_max = schedule.has_storm().then_some(STORM_DESCRIPTORS_MAX);
+            machine.disk.set_open_files_max(machine.descriptors_max.unwrap_or(u64::MAX));
             machine
         };
         let machines = (0..shape.nodes()).map(machine).collect();
@@ -160,17 +175,27 @@ impl Run {
         let clients = self.workload.start(&self.without.clients);
         self.cluster.set_fair(false);
         self.cluster.expect_failures(self.schedule.has_disk_faults());
+        let relay = self.workload.is_relayed.then(|| self.workload.watch_relay());
         self.misfortunes().await?;
         if self.trace.is_violated() {
             return Ok(());
         }
         self.check_given_way()?;
+        if let Some(relay) = relay.filter(|_| self.workload.is_calm) {
+            let nodes = (0..self.workload.shape.nodes()).filter_map(|node| self.cluster.observer(node));
+            relay.judge_calm(&nodes.collect::<Vec<_>>())?;
+        }
         self.workload.store.iter().for_each(Store::heal);
         if self.workload.is_stranded && self.without.clients.is_empty() {
             self.workload.demand_progress().await?;
         }
-        // Transactions time out by the wall clock, as in Kafka: no clock may stay behind the start of one.
-        self.cluster.machines().for_each(|machine| machine.clock.set_ahead(self.schedule.clock_jumps_ms()));
+        if self.workload.suite() != Suite::Transactions {
+            // Healing makes the clocks agree, since delays, retention and the limit on a record's time go by them.
+            // Transactions must end whatever the clocks say.
+            self.cluster
+                .machines()
+                .for_each(|machine| machine.clock.set_ahead(self.schedule.clock_jumps_ms()));
+        }
         self.cluster.calm_down().await?;
         self.workload.stop();
         self.end_of(clients).await?;
@@ -252,6 +277,17 @@ impl Run {
             Misfortune::Full { node, bytes_left } => {
                 let disk = &self.cluster.machine(node).disk;
                 disk.set_capacity(disk.used_bytes() + bytes_left);
+            }
+            // A storm's check needs the limit that the node has started with.
+            Misfortune::Descriptors { .. } if self.schedule.has_storm() => {}
+            Misfortune::Storm { node, connections } => {
+                broker_address(node)
+                    .parse()
+                    .into_iter()
+                    .for_each(|address| self.net.storm(address, connections));
+            }
+            Misfortune::LookUps { node, trouble } => {
+                self.cluster.machine(node).name_server.iter().for_each(|server| server.set(Some(trouble)));
             }
             Misfortune::Descriptors { node, count } => {
                 self.cluster.machine(node).disk.set_open_files_max(count);
@@ -345,7 +381,7 @@ impl Run {
     fn compare_replicas(&self) -> Result<(), String> {
         for partition in crate::names::partitions() {
             // A tiered replica may have no local batch left to tell its end.
-            self.compare(&partition.to_string(), self.workload.store.is_none())?;
+            self.compare(&partition.to_string(), !self.workload.suite().is_tiered())?;
         }
         for topic in
             ["__consumer_offsets", "__transaction_state", "__share_group_state", crate::names::CHANGELOG]

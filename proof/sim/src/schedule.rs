@@ -7,7 +7,7 @@ use std::ops::Range;
 use klamm_log::disk::simulated::{Crash, Operation};
 
 use crate::focus::{Focus, Kind};
-use crate::network::{Cut, Party, Weather};
+use crate::network::{Cut, LookUps, Party, Weather};
 use crate::overload::Cost;
 use crate::random::Dice;
 use crate::scenario::Scenario;
@@ -31,6 +31,10 @@ pub(crate) enum Misfortune {
     Full { node: usize, bytes_left: u64 },
     /// Only so many files may be open.
     Descriptors { node: usize, count: u64 },
+    /// Clients open so many connections to a node's broker, and send nothing.
+    Storm { node: usize, connections: u64 },
+    /// The look-ups of a node go wrong.
+    LookUps { node: usize, trouble: LookUps },
     /// An operation fails once.
     IoError { node: usize, operation: Operation, path: &'static str },
     /// The second log directory's disk takes no more changes, until somebody puts it right.
@@ -88,6 +92,16 @@ impl Schedule {
         self.steps.iter().any(|step| step.what.is_of_disk())
     }
 
+    /// Whether sockets have to take descriptors.
+    pub(crate) fn has_storm(&self) -> bool {
+        self.steps.iter().any(|step| matches!(step.what, Misfortune::Storm { .. }))
+    }
+
+    /// Whether nodes have to look their addresses up.
+    pub(crate) fn has_look_ups(&self) -> bool {
+        self.steps.iter().any(|step| matches!(step.what, Misfortune::LookUps { .. }))
+    }
+
     /// Returns the sum of all jumps of clocks, forward or back.
     pub(crate) fn clock_jumps_ms(&self) -> i64 {
         let jump =
@@ -111,11 +125,11 @@ impl Schedule {
         if scenario.is_stranded() && focus == Focus::Sick {
             let (node, sickness) = (*dice.pick(&scenario.shape.brokers()), *dice.pick(&Sickness::ALL));
             let step = Step::at(dice.within(1500..4000), Misfortune::Sick { node, sickness });
-            return Self { end_ms: step.at_ms + GIVING_WAY_MS, steps: vec![step] };
+            return Self { end_ms: step.at_ms + GIVING_WAY_MS, steps: beside_bad_look_ups(scenario, step) };
         }
         if scenario.is_stranded() {
             let cut = draw.isolation();
-            return Self { end_ms: cut.at_ms + STRANDED_GRACE_MS, steps: vec![cut] };
+            return Self { end_ms: cut.at_ms + STRANDED_GRACE_MS, steps: beside_bad_look_ups(scenario, cut) };
         }
         let is_long = matches!(focus, Focus::Deposed | Focus::Dwindling) && nodes > 1;
         let end_ms = dice.within(if is_long { 12_000..20_000 } else { 6_000..15_000 }) * focus.stretch();
@@ -139,6 +153,15 @@ impl Schedule {
             }
         }
     }
+}
+
+/// In some runs the look-ups of all nodes go wrong before the only other fault. The clients must be served all the same.
+fn beside_bad_look_ups(scenario: &Scenario, fault: Step) -> Vec<Step> {
+    let dice = Dice::new(scenario.seed, "look-ups");
+    let (nodes, trouble) =
+        (if dice.percent(40) { scenario.shape.nodes() } else { 0 }, *dice.pick(&LookUps::ALL));
+    let at_ms = fault.at_ms;
+    (0..nodes).map(|node| Step::at(at_ms, Misfortune::LookUps { node, trouble })).chain([fault]).collect()
 }
 
 struct Draw<'d> {
@@ -168,7 +191,9 @@ impl Draw<'_> {
     fn any_misfortune(&mut self, node: usize, kind: Kind) -> Misfortune {
         let dice = self.dice;
         match kind {
-            Kind::DiskFails | Kind::Block | Kind::Sick | Kind::Reject if self.nodes == 1 => self.misfortune(),
+            Kind::DiskFails | Kind::Block | Kind::Sick | Kind::Reject | Kind::LookUps if self.nodes == 1 => {
+                self.misfortune()
+            }
             Kind::Kill => self.crash(Crash::Process, node),
             Kind::Power => self.crash(Crash::Power, node),
             Kind::Restart => Misfortune::Restart { node, down_ms: self.down_ms() },
@@ -177,6 +202,8 @@ impl Draw<'_> {
                 Misfortune::Descriptors { node, count: dice.within(12..40) }
             }
             Kind::Shortage => Misfortune::Full { node, bytes_left: dice.below(20_000) },
+            Kind::Storm => Misfortune::Storm { node, connections: dice.within(50..600) },
+            Kind::LookUps => Misfortune::LookUps { node, trouble: *dice.pick(&LookUps::ALL) },
             Kind::IoError => io_error(dice, node),
             Kind::Clock => Misfortune::Clock { node, by_ms: dice.below(7_200_000) as i64 - 3_600_000 },
             Kind::Cut => {
@@ -375,6 +402,8 @@ impl Misfortune {
             | Self::Fall { node, .. }
             | Self::Full { node, .. }
             | Self::Descriptors { node, .. }
+            | Self::Storm { node, .. }
+            | Self::LookUps { node, .. }
             | Self::IoError { node, .. }
             | Self::DiskFails { node }
             | Self::SlowDisk { node, .. }
@@ -402,6 +431,8 @@ impl fmt::Display for Misfortune {
                 write!(f, "the disk of node {node} has {bytes_left} bytes left")
             }
             Self::Descriptors { node, count } => write!(f, "node {node} may have {count} files open"),
+            Self::Storm { node, connections } => write!(f, "node {node} gets {connections} idle connections"),
+            Self::LookUps { node, trouble } => write!(f, "the look-ups of node {node} are {trouble:?}"),
             Self::IoError { node, operation, path } => {
                 write!(f, "{operation:?} of {path} on node {node} fails once")
             }

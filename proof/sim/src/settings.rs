@@ -1,4 +1,6 @@
-//! The settings that a seed draws. Each list has Kafka's default, and values that reach rare paths sooner.
+//! The settings and bounds that a seed draws. Each list has Kafka's default, and values that reach rare paths sooner.
+
+use klamm_broker::Bounds;
 
 use crate::random::Dice;
 
@@ -34,4 +36,28 @@ pub(crate) fn drawn(seed: u64) -> Vec<String> {
 /// Returns `min.insync.replicas`. With Kafka's default of 1, only a flush keeps a record through a power loss.
 pub(crate) fn min_isr(seed: u64, is_durable: bool) -> usize {
     if is_durable && Dice::new(seed, "minimum").percent(50) { 1 } else { crate::shape::MIN_ISR }
+}
+
+/// Returns the bounds of all nodes. A swarm draws each on its own, from the real one and ones that a run reaches.
+pub(crate) fn bounds(seed: u64, is_swarm: bool, is_crowded: bool) -> Bounds {
+    let (dice, real) = (Dice::new(seed, "bounds"), Bounds::default());
+    let draw = |real: usize, low: [usize; 2]| {
+        if is_swarm { *dice.pick(&[real, real, low[0], low[1]]) } else { real }
+    };
+    Bounds {
+        requests_in_flight_max: draw(real.requests_in_flight_max, [2, 4]),
+        unsent_bytes_max: draw(real.unsent_bytes_max, [1, 2000]),
+        peer_connections_idle_max: draw(real.peer_connections_idle_max, [0, 1]),
+        publications_waiting_max: draw(real.publications_waiting_max, [1, 2]),
+        elections_per_step_max: draw(real.elections_per_step_max, [1, 3]),
+        assignments_per_request_max: draw(real.assignments_per_request_max, [1, 3]),
+        follower_flushes_max: draw(real.follower_flushes_max, [1, 2]),
+        light_frame_bytes_max: draw(real.light_frame_bytes_max, [60, 150]),
+        gathered_bytes_max: draw(real.gathered_bytes_max, [100, 1000]),
+        large_session_partitions: if is_crowded { 1 } else { usize::MAX },
+        busy_requests_per_second: if is_crowded { 1 } else { u64::from(u32::MAX) },
+        relay_object_bytes_min: draw(1, [300, 1000]),
+        relay_object_bytes_max: draw(real.relay_object_bytes_max, [200, 2000]),
+        relay_slot_ms: 2500,
+    }
 }

@@ -1,7 +1,7 @@
 //! The ways in which a node is sick. If nothing else fails, it must give way within six seconds, where sessions last nine.
 //!
-//! A disk operation cannot block here. So a frozen disk stops every task of the node but those of its watch,
-//! as it stops every other thread of a real one.
+//! A disk operation cannot block here. So a frozen disk stops every task of the node but those of its watch and its
+//! spare thread, as it stops every other thread of a real one.
 
 use std::future::poll_fn;
 use std::path::Path;

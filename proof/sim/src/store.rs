@@ -1,5 +1,6 @@
 //! The object store of tiered storage. Until it is healed it has outages, fails single requests, answers
-//! slowly, and carries out requests that it has reported as failed, sometimes much later.
+//! slowly, and carries out requests that it has reported as failed, sometimes much later. The relay's
+//! objects also vanish, all at once, and come back with other bytes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -20,6 +21,9 @@ use crate::trace::Trace;
 pub(crate) const LATE_MS_MAX: u64 = 5000;
 /// Outages last a multiple of this.
 const OUTAGE_MS: u64 = 1500;
+
+/// A part of the keys of all the relay's objects.
+pub(crate) const RELAY_FOLDER: &str = "/klamm-relay/";
 
 type Objects = BTreeMap<String, Bytes>;
 
@@ -106,10 +110,17 @@ impl RemoteStore for Store {
     }
 
     fn get(&self, key: &str, range: Range<u64>) -> StoreReply<Bytes> {
-        let key = key.to_owned();
+        let is_ill = key.contains(RELAY_FOLDER) && !self.is_healed.load(Ordering::Relaxed);
+        let (is_emptied, is_mixed_up) = (is_ill && self.dice.percent(2), is_ill && self.dice.percent(3));
+        let (key, forged) = (key.to_owned(), self.plants.forged(key));
         self.request(format!("read {key}"), move |objects| {
-            let content = objects.get(&key).ok_or(StoreError::Missing(key))?;
-            Ok(content.slice(range.start as usize..content.len().min(range.end as usize)))
+            if is_emptied {
+                objects.retain(|key, _| !key.contains(RELAY_FOLDER));
+            }
+            let before =
+                objects.range(..key.clone()).next_back().filter(|_| is_mixed_up).map(|(_, content)| content);
+            let content = forged.as_ref().or(before).or(objects.get(&key)).ok_or(StoreError::Missing(key))?;
+            Ok(content.slice(content.len().min(range.start as usize)..content.len().min(range.end as usize)))
         })
     }
 

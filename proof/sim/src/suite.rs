@@ -26,6 +26,8 @@ pub enum Suite {
     Balance,
     /// Work queues: schedulers of delayed records, and a share group with back-off.
     Queues,
+    /// Producers and consumers of topics that are relayed between racks, with a store that fails.
+    Relay,
     /// Steady writers through one fault, once with and once without the remedy for it.
     Remedies,
 }

@@ -1,4 +1,4 @@
-//! Copies the partitions of one leader for the length of a slice.
+//! Copies the partitions that one broker is asked for, for the length of a slice.
 //!
 //! Each fetch becomes one object, which is uploaded straight from the received frame while the next is fetched.
 
@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use klamm_client::unstable::{Fetched, FetchedPartition};
+use klamm_client::unstable::{Fetch, Fetched, FetchedPartition, nearby_replica};
 use klamm_client::{Admin, BrokerConnection, ErrorCode};
 use klamm_exact::Bandwidth;
 use parking_lot::Mutex;
@@ -20,7 +20,7 @@ use super::cursor::{Cursor, Ids, Taken};
 use crate::format::{Extent, Pack};
 use crate::limits::{
     CATALOG_EXTENTS_MAX, FETCH_BYTES, FETCH_OFFSETS_MAX, FETCH_PARTITIONS_MAX, FETCHES_IN_MEMORY_MAX,
-    LEADER_PATIENCE, RECORDS_PATIENCE, RETRY_PAUSE_MIN,
+    FOLLOWER_PATIENCE, LEADER_PATIENCE, RECORDS_PATIENCE, RETRY_PAUSE_MIN,
 };
 use crate::store::{Store, joined};
 use crate::{Error, cluster};
@@ -37,6 +37,16 @@ pub(super) struct Task {
     stalled_since: Option<Instant>,
     /// Whether it waits for fresh metadata.
     pub(super) has_failed: bool,
+    /// A follower may lag or lack what its leader has, so the leader is read after any failure in this round.
+    needs_leader: bool,
+}
+
+/// The broker that a lane reads.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Source {
+    broker_id: i32,
+    /// The backup's `client.rack` if the broker is there, or else nothing.
+    rack: String,
 }
 
 /// The state that the lanes of a slice share.
@@ -66,12 +76,19 @@ struct Lent {
 
 impl Task {
     pub(super) fn new(cursor: Cursor, class: usize) -> Self {
-        Self { cursor, class, stalled_since: None, has_failed: false }
+        Self { cursor, class, stalled_since: None, has_failed: false, needs_leader: false }
+    }
+
+    /// Returns the replica in the backup's rack, or else the leader; `None` if there is no leader.
+    pub(super) fn source(&self, admin: &Admin) -> Option<Source> {
+        let leader = Source { broker_id: self.cursor.led.leader?, rack: String::new() };
+        let nearby = nearby_replica(admin, &self.cursor.led.name).filter(|_| !self.needs_leader);
+        Some(nearby.map_or(leader, |nearby| Source { broker_id: nearby.broker_id, rack: nearby.rack }))
     }
 
     /// Gives the partition up for this round once it has failed for long.
     pub(super) fn fail(&mut self, reason: String) {
-        self.has_failed = true;
+        (self.has_failed, self.needs_leader) = (true, true);
         if self.stalled_since.get_or_insert_with(Instant::now).elapsed() > LEADER_PATIENCE {
             self.cursor.log.problem = Some(reason);
         }
@@ -84,15 +101,19 @@ impl Task {
 
 impl Slice<'_> {
     /// Returns the objects that were written, once all of them are stored. Only the store's failure is an error.
-    pub(super) async fn copy(&self, leader: i32, mut tasks: VecDeque<&mut Task>) -> Result<Vec<Pack>, Error> {
+    pub(super) async fn copy(
+        &self,
+        source: Source,
+        mut tasks: VecDeque<&mut Task>,
+    ) -> Result<Vec<Pack>, Error> {
         let (mut packs, mut uploads) = (Vec::new(), JoinSet::new());
-        let connection = self.admin.dedicated_connection(leader).await;
+        let connection = self.admin.dedicated_connection(source.broker_id).await;
         // The first fetch is made in any case, so that every slice makes progress.
         let mut has_time = true;
         while has_time && !tasks.is_empty() {
             let mut listed = list(&mut tasks);
             let fetched = match &connection {
-                Ok(connection) => self.fetch(connection, &mut listed).await,
+                Ok(connection) => self.fetch(connection, &source, &mut listed).await,
                 Err(error) => Err(error.clone().into()),
             };
             match fetched {
@@ -123,6 +144,7 @@ impl Slice<'_> {
     async fn fetch(
         &self,
         connection: &BrokerConnection,
+        source: &Source,
         tasks: &mut [&mut Task],
     ) -> Result<(Vec<Extent>, Vec<Bytes>), Error> {
         self.bandwidth.ready().await;
@@ -136,6 +158,7 @@ impl Slice<'_> {
             tasks.iter().map(|task| (&task.cursor.led, task.cursor.fetch_offset())),
             bytes_max,
         );
+        let fetch = Fetch { rack: &source.rack, ..fetch };
         let fetched = fetch.send(connection, buffer).await?;
         self.bandwidth.spend(fetched.partitions.iter().map(|partition| partition.batches.len()).sum());
         fetched.error_code.check().map_err(|code| Error::Cluster(cluster::answered(code)))?;
@@ -143,7 +166,10 @@ impl Slice<'_> {
         let (taken, has_moved) = self.take(&fetched, answers, tasks);
         if !has_moved {
             let first = &mut tasks[0];
-            if first.stalled_since.get_or_insert_with(Instant::now).elapsed() > RECORDS_PATIENCE {
+            let stalled = first.stalled_since.get_or_insert_with(Instant::now).elapsed();
+            if first.cursor.led.leader != Some(source.broker_id) && stalled > FOLLOWER_PATIENCE {
+                first.fail("the replica in this rack sends no records".to_owned());
+            } else if stalled > RECORDS_PATIENCE {
                 first.cursor.log.problem = Some("its leader sends no records".to_owned());
             }
             sleep(RETRY_PAUSE_MIN).await;

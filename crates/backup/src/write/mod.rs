@@ -278,10 +278,10 @@ impl Backup {
         buffers: &Buffers,
         ends: Instant,
     ) -> Result<Vec<Pack>, Error> {
-        let mut lanes: BTreeMap<i32, VecDeque<&mut Task>> = BTreeMap::new();
+        let mut lanes: BTreeMap<_, VecDeque<&mut Task>> = BTreeMap::new();
         for task in tasks.iter_mut().filter(|task| task.cursor.has_work()) {
-            match task.cursor.led.leader {
-                Some(leader) => lanes.entry(leader).or_default().push_back(task),
+            match task.source(&self.admin) {
+                Some(source) => lanes.entry(source).or_default().push_back(task),
                 None => task.fail("it has no leader".to_owned()),
             }
         }
@@ -297,7 +297,7 @@ impl Backup {
             ends,
             extents: Cell::new(0),
         };
-        let packs = try_join_all(lanes.into_iter().map(|(leader, tasks)| slice.copy(leader, tasks))).await?;
+        let packs = try_join_all(lanes.into_iter().map(|(source, tasks)| slice.copy(source, tasks))).await?;
         Ok(packs.concat())
     }
 

@@ -38,12 +38,17 @@ impl HandOver {
         self.holds.load(SeqCst) > 0
     }
 
-    /// Waits until no hand-over is under way.
-    pub(crate) async fn released(&self) {
+    /// Has those who wait in [`HandOver::released`] look again.
+    pub(crate) fn wake(&self) {
+        self.released.notify_waiters();
+    }
+
+    /// Waits until a hand-over is no longer under way.
+    pub(crate) async fn released(&self, is_under_way: impl Fn() -> bool) {
         loop {
             // It is created before the check, so that it sees a release in between.
             let released = self.released.notified();
-            if !self.is_held() {
+            if !is_under_way() {
                 return;
             }
             released.await;
@@ -54,6 +59,6 @@ impl HandOver {
 impl Drop for Hold<'_> {
     fn drop(&mut self) {
         self.0.holds.fetch_sub(1, SeqCst);
-        self.0.released.notify_waiters();
+        self.0.wake();
     }
 }

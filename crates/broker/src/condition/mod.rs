@@ -108,6 +108,8 @@ pub(crate) struct Condition {
     hand_over: Arc<HandOver>,
     /// The brokers' listeners close each new connection at once.
     is_closed: AtomicBool,
+    /// New connections go to the spare thread, which serves only followers.
+    is_rescuing: AtomicBool,
     has_fetch: AtomicBool,
     has_knock: AtomicBool,
     /// The brokers that have ever knocked here.
@@ -152,6 +154,14 @@ impl Condition {
 
     pub(crate) fn set_closed(&self, is_closed: bool) {
         self.is_closed.store(is_closed, Relaxed);
+    }
+
+    pub(crate) fn is_rescuing(&self) -> bool {
+        self.is_rescuing.load(Relaxed)
+    }
+
+    pub(crate) fn set_rescuing(&self, is_rescuing: bool) {
+        self.is_rescuing.store(is_rescuing, Relaxed);
     }
 
     /// Notes a follower's Fetch. One that names no partition and no session is a knock.

@@ -21,7 +21,7 @@ use crate::broker::Broker;
 use crate::connections::reset::Resetter;
 use crate::controller::dead_brokers;
 use crate::handlers::dispatch;
-use crate::limits::{AUTHENTICATION_MS_MAX, REQUESTS_IN_FLIGHT_MAX, SHUTDOWN_GRACE_MS, UNSENT_BYTES_MAX};
+use crate::limits::{AUTHENTICATION_MS_MAX, SHUTDOWN_GRACE_MS};
 use crate::response::{LaterResponse, Outcome, RequestError, Response};
 use crate::security::peer::{ListenerRole, Peer};
 
@@ -125,6 +125,8 @@ struct Connection {
     is_held: bool,
     /// Bytes of those of them that are ready.
     ready_bytes: usize,
+    requests_in_flight_max: usize,
+    unsent_bytes_max: usize,
     idle: Pin<Box<Sleep>>,
     idle_limit: Duration,
     last_active: Instant,
@@ -141,7 +143,7 @@ enum Answer {
 
 impl Connection {
     fn new(broker: Arc<Broker>, stream: Stream, peer: Peer, pool: BufferPool) -> Self {
-        let config = broker.config();
+        let (config, bounds) = (broker.config(), broker.environment().bounds());
         let idle_limit = u64::try_from(config.connections_max_idle_ms).map_or(NEVER, Duration::from_millis);
         let awaits_login = peer.session.awaits_login();
         let frame_bytes_max = match awaits_login {
@@ -161,6 +163,8 @@ impl Connection {
             muted: None,
             is_held: false,
             ready_bytes: 0,
+            requests_in_flight_max: bounds.requests_in_flight_max,
+            unsent_bytes_max: bounds.unsent_bytes_max,
             last_active: Instant::now(),
             last_read: Instant::now(),
             broker,
@@ -245,8 +249,8 @@ impl Connection {
         !self.is_held
             && self.muted.is_none()
             && self.peer.muted_until.lock().is_none()
-            && self.unanswered.len() < REQUESTS_IN_FLIGHT_MAX
-            && self.outbound.pending_memory_bytes() + self.ready_bytes < UNSENT_BYTES_MAX
+            && self.unanswered.len() < self.requests_in_flight_max
+            && self.outbound.pending_memory_bytes() + self.ready_bytes < self.unsent_bytes_max
     }
 
     fn handle_frame(&mut self, range: Range<usize>) -> Result<(), Closed> {

@@ -99,12 +99,14 @@ fn hand_over(
         Err(refused) => return tracing::warn!("refused a connection from {address}: {refused}"),
     };
     let security = broker.security().listener(name);
+    let is_on_spare_thread = role == ListenerRole::Broker && broker.condition().is_rescuing();
     let mut peer = Peer {
         connection_id,
         address,
         listener: name.clone(),
         role,
         is_enveloped: false,
+        is_on_spare_thread,
         session: Session::begin(security.as_deref(), Principal::anonymous()),
         muted_until: Default::default(),
         software: Default::default(),
@@ -117,14 +119,16 @@ fn hand_over(
         }
     };
     // The worker may be stuck already, and never take the connection.
-    note(broker, &peer, accepted.cutter());
+    let cutter = accepted.cutter();
+    note(broker, &peer, cutter.clone());
     let broker = broker.clone();
-    broker.clone().environment().spawn(Place::Worker(worker), move || async move {
+    let place = if is_on_spare_thread { Place::Spare } else { Place::Worker(worker) };
+    broker.clone().environment().spawn(place, move || async move {
         let _permit = permit;
         let sizes = broker.socket_buffers();
         match accepted.attach(sizes) {
             Ok(stream) => {
-                note(&broker, &peer, stream.cutter());
+                note(&broker, &peer, stream.cutter().or(cutter));
                 let resetter = Resetter::of(&stream);
                 if let Some(stream) = handshake::secure(&broker, stream, &mut peer).await {
                     connection::serve(broker, stream, resetter, peer, worker_pool()).await;

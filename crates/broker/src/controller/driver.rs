@@ -168,7 +168,8 @@ impl Driver {
     pub(crate) fn new(mut parts: DriverParts, publisher: impl Publisher + Send + 'static) -> Self {
         let now_ms = parts.environment.clock.monotonic_ms();
         let (publications, received) = mpsc::unbounded_channel();
-        parts.environment.spawn(Place::Control, move || publish_all(publisher, received));
+        let waiting_max = parts.environment.bounds().publications_waiting_max;
+        parts.environment.spawn(Place::Control, move || publish_all(publisher, received, waiting_max));
         let local = parts.quorum.local();
         let (outbound, peer_answers) = Outbound::new(
             parts.environment.clone(),

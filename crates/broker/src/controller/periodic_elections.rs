@@ -2,8 +2,10 @@
 //! leaderless partitions get an unclean leader if their topic allows it.
 
 use klamm_config::BrokerConfig;
-use klamm_controller::Controller;
+use klamm_controller::{Controller, Decision};
 use klamm_metadata::MetadataRecord;
+
+use crate::limits::ANNOUNCEMENT_MS;
 
 /// Between two looks for leaders on brokers in maintenance.
 const MAINTENANCE_INTERVAL_MS: i64 = 1000;
@@ -13,9 +15,38 @@ pub(crate) struct PeriodicElections {
     /// None without `auto.leader.rebalance.enable`.
     balance_interval_ms: Option<i64>,
     unclean_interval_ms: i64,
-    next_balance_ms: i64,
+    balance: Planned,
     next_unclean_ms: i64,
-    next_maintenance_ms: i64,
+    maintenance: Planned,
+}
+
+/// Elections that replace working leaders, and so are announced first.
+struct Planned {
+    next_ms: i64,
+    is_announced: bool,
+}
+
+impl Planned {
+    fn at(next_ms: i64) -> Self {
+        Self { next_ms, is_announced: false }
+    }
+
+    /// Returns the announcements of a decision, or its own records if those are out.
+    fn step(
+        &mut self,
+        controller: &Controller,
+        Decision { records, response: may_be_more }: Decision<bool>,
+        now_ms: i64,
+        interval_ms: i64,
+    ) -> Vec<MetadataRecord<'static>> {
+        let announcements = controller.announcements(&records);
+        if !self.is_announced && !announcements.is_empty() {
+            *self = Self { next_ms: now_ms + ANNOUNCEMENT_MS as i64, is_announced: true };
+            return announcements;
+        }
+        *self = Self::at(now_ms.saturating_add(if may_be_more { 0 } else { interval_ms }));
+        records
+    }
 }
 
 impl PeriodicElections {
@@ -24,17 +55,17 @@ impl PeriodicElections {
         Self {
             balance_interval_ms: config.auto_leader_rebalance_enable.then(|| seconds.saturating_mul(1000)),
             unclean_interval_ms: config.unclean_leader_election_interval_ms,
-            next_balance_ms: i64::MAX,
+            balance: Planned::at(i64::MAX),
             next_unclean_ms: i64::MAX,
-            next_maintenance_ms: i64::MAX,
+            maintenance: Planned::at(i64::MAX),
         }
     }
 
     /// A controller takes over: the intervals begin.
     pub(super) fn begin(&mut self, now_ms: i64) {
-        self.next_balance_ms = self.balance_interval_ms.map_or(i64::MAX, |ms| now_ms.saturating_add(ms));
+        self.balance = Planned::at(self.balance_interval_ms.map_or(i64::MAX, |ms| now_ms.saturating_add(ms)));
         self.next_unclean_ms = now_ms.saturating_add(self.unclean_interval_ms);
-        self.next_maintenance_ms = now_ms;
+        self.maintenance = Planned::at(now_ms);
     }
 
     /// The records of the elections that are due. Where one step was not enough, the next follows at once.
@@ -43,11 +74,8 @@ impl PeriodicElections {
         now_ms: i64,
         controller: &Controller,
     ) -> Option<Vec<MetadataRecord<'static>>> {
-        if now_ms >= self.next_balance_ms {
-            let balanced = controller.balance_leaders();
-            let wait_ms = self.balance_interval_ms.filter(|_| !balanced.response).unwrap_or(0);
-            self.next_balance_ms = now_ms.saturating_add(wait_ms);
-            return Some(balanced.records);
+        if let Some(interval_ms) = self.balance_interval_ms.filter(|_| now_ms >= self.balance.next_ms) {
+            return Some(self.balance.step(controller, controller.balance_leaders(), now_ms, interval_ms));
         }
         if now_ms >= self.next_unclean_ms {
             let elected = controller.elect_unclean_leaders();
@@ -55,11 +83,10 @@ impl PeriodicElections {
             self.next_unclean_ms = now_ms.saturating_add(wait_ms);
             return Some(elected.records);
         }
-        if now_ms >= self.next_maintenance_ms {
+        if now_ms >= self.maintenance.next_ms {
             let moved = controller.move_leaders_out_of_maintenance();
-            let wait_ms = if moved.response { 0 } else { MAINTENANCE_INTERVAL_MS };
-            self.next_maintenance_ms = now_ms.saturating_add(wait_ms);
-            return Some(moved.records).filter(|records| !records.is_empty());
+            let records = self.maintenance.step(controller, moved, now_ms, MAINTENANCE_INTERVAL_MS);
+            return Some(records).filter(|records| !records.is_empty());
         }
         None
     }

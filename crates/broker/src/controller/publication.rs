@@ -7,7 +7,6 @@ use klamm_metadata::{MetadataDelta, MetadataImage};
 use tokio::sync::mpsc;
 
 use super::driver::Publisher;
-use crate::limits::PUBLICATIONS_WAITING_MAX;
 
 /// What is called when a decision is committed, and the image that has it is published.
 pub(super) type Answer = Box<dyn FnOnce() + Send>;
@@ -25,11 +24,12 @@ pub(super) struct Publication {
 pub(super) async fn publish_all(
     mut publisher: impl Publisher,
     mut publications: mpsc::UnboundedReceiver<Publication>,
+    waiting_max: usize,
 ) {
     let mut published: Option<Arc<MetadataImage>> = None;
     let mut waiting = Vec::new();
     while publications.recv_many(&mut waiting, usize::MAX).await > 0 {
-        if waiting.len() > PUBLICATIONS_WAITING_MAX {
+        if waiting.len() > waiting_max {
             waiting = vec![merged(published.as_ref(), waiting)];
         }
         for Publication { image, answers } in waiting.drain(..) {
@@ -67,6 +67,8 @@ mod tests {
 
     use super::*;
 
+    const WAITING_MAX: usize = 8;
+
     /// Remembers up to where each image reaches, and whether it came with a delta.
     struct Seen(Arc<Mutex<Vec<(i64, bool)>>>);
 
@@ -95,7 +97,7 @@ mod tests {
         }
         drop(send);
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-        runtime.block_on(publish_all(Seen(seen.clone()), received));
+        runtime.block_on(publish_all(Seen(seen.clone()), received, WAITING_MAX));
         let (seen, answered) = (seen.lock().clone(), answered.lock().clone());
         (seen, answered)
     }
@@ -107,7 +109,7 @@ mod tests {
 
     #[test]
     fn of_too_many_only_the_last_is_published() {
-        let count = PUBLICATIONS_WAITING_MAX as i64 + 1;
+        let count = WAITING_MAX as i64 + 1;
         assert_eq!(run(count), (vec![(count - 1, false)], (0..count).collect()));
     }
 }

@@ -9,7 +9,7 @@ use crate::response::HandlerResult;
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: AlterPartitionReassignmentsRequest<'_> = context.decode(&mut body)?;
     let request = request.into_static();
-    context.decide(move |controller, _| controller.alter_partition_reassignments(&request))
+    context.decide_after_announcing(move |controller| controller.alter_partition_reassignments(&request))
 }
 
 pub(crate) fn refuse(context: &RequestContext<'_>, _: Reader<'_>, error_code: ErrorCode) -> HandlerResult {

@@ -1,5 +1,5 @@
 //! DeleteRecords v0–2: moves the start of partitions forward. Offset −1 stands for the high watermark. The
-//! answer waits until all replicas that are there have moved theirs.
+//! answer waits until the new starts are on this broker's disk, and all live replicas have moved theirs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,6 +12,7 @@ use klamm_protocol::{ErrorCode, Reader};
 use klamm_security::acl::Operation;
 use tokio::time::Instant;
 
+use crate::replicas::Replicas;
 use crate::replicas::partition::Partition;
 use crate::requests::RequestContext;
 use crate::response::HandlerResult;
@@ -32,10 +33,11 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             (topic.name.to_string(), wishes.collect())
         })
         .collect();
-    let environment = context.broker.environment().clone();
+    let (environment, replicas) = (context.broker.environment().clone(), context.broker.replicas().clone());
     let deadline = Instant::now() + Duration::from_millis(request.timeout_ms.max(0) as u64);
     context.respond_after(async move {
-        let begun = environment.blocking(move || topics.into_iter().map(begin).collect::<Vec<_>>()).await;
+        let begun =
+            environment.blocking(move || store(&replicas, topics.into_iter().map(begin).collect())).await;
         let mut topics = Vec::new();
         for (name, begun) in begun.map_err(|_| crate::response::RequestError::Stopping)? {
             let mut partitions = Vec::with_capacity(begun.len());
@@ -60,6 +62,17 @@ fn begin((name, wishes): (String, Vec<Wish>)) -> Begun {
         (index, moved)
     });
     (name, begun.collect())
+}
+
+/// Writes the new log starts down, so that no crash brings the records back. Waits for the disk.
+fn store(replicas: &Replicas, topics: Vec<Begun>) -> Vec<Begun> {
+    let moved = topics.iter().flat_map(|(_, begun)| begun).filter_map(|(_, begun)| begun.as_ref().ok());
+    let logs: Vec<_> = moved.map(|(partition, _)| Arc::clone(&partition.log())).collect();
+    // A deletion is the way to free a full disk, so it succeeds all the same. A later checkpoint then stores it.
+    if let Err(error) = replicas.log_dirs().checkpoint_starts_of(&logs) {
+        replicas.note_storage_error(&error);
+    }
+    topics
 }
 
 async fn finish(

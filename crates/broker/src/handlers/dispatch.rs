@@ -229,7 +229,12 @@ const SERVED: &[Served] = &[
     served(ApiKey::ListRecordTimes, On::Broker, handlers::respelled::list_times),
     served(ApiKey::HoldCommits, On::Broker, handlers::hold_commits::handle),
     served(ApiKey::ReportHealth, On::Controller, handlers::report_health::handle),
+    served(ApiKey::RelayPointers, On::Broker, handlers::relay_pointers::handle),
 ];
+
+/// The requests with which a follower gets the last records of a leader whose workers hang.
+const RESCUE: [ApiKey; 4] =
+    [ApiKey::ApiVersions, ApiKey::SaslHandshake, ApiKey::SaslAuthenticate, ApiKey::Fetch];
 
 /// Handles one request frame, whose last bytes were read at `received_at`.
 ///
@@ -246,6 +251,9 @@ pub(crate) fn handle(
     }
     let mut reader = Reader::request(frame);
     let (api, header) = header::decode_request(&mut reader).map_err(RequestError::Header)?;
+    if peer.is_on_spare_thread && !(broker.condition().is_rescuing() && RESCUE.contains(&api)) {
+        return Err(RequestError::CutOff);
+    }
     let entry = find(api, peer.role).ok_or(RequestError::NotServed(api))?;
     broker.metrics().received(api, header.request_api_version);
     if let Admission::Refused(error_code) = peer.session.admit(api)? {
@@ -270,7 +278,7 @@ pub(crate) fn handle(
         peer.meter.received(frame.len(), name);
     }
     let context = context.on_worker();
-    let is_heavy = heavy::is_heavy(api, frame.len()) && !peer.session.awaits_login();
+    let is_heavy = heavy::is_heavy(broker, api, frame.len()) && !peer.session.awaits_login();
     match context.leave_worker_if(is_heavy).and_then(|()| begin(&context, entry, frame, reader)) {
         Err(RequestError::Heavy) => Ok(heavy::hand_over(&context, frame, handle_heavy)),
         handled => handled,

@@ -14,7 +14,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let request: ElectLeadersRequest<'_> = context.decode(&mut body)?;
     let request = request.into_static();
     let has_error = context.version >= 1;
-    context.decide(move |controller, _| {
+    context.decide_after_announcing(move |controller| {
         let mut decision = controller.elect_leaders(&request);
         if !has_error {
             decision.response.error_code = ErrorCode::NONE;

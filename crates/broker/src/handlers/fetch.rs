@@ -20,6 +20,7 @@ use klamm_protocol::messages::fetch_response::{
     FetchResponse, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
 };
 use klamm_protocol::{ErrorCode, Reader as BytesReader, Records};
+use klamm_replica::relay::NO_BEAT;
 use klamm_replica::{FetchPlan, PartitionAnswer, PartitionKey, TopicKey, Wanted};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -27,10 +28,12 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use crate::broker::Broker;
 use crate::handlers::fetch_plan::{Found, find_all, plan, reader};
 use crate::handlers::leader_endpoints::leader_endpoints;
-use crate::limits::{GATHERED_BYTES_MAX, GATHERED_WAIT_MS_MIN, TIER_READS_PER_FETCH_MAX};
+use crate::limits::{GATHERED_WAIT_MS_MIN, TIER_READS_PER_FETCH_MAX};
+use crate::node::Distance;
 use crate::replicas::parking::SessionFetch;
 use crate::replicas::partition::{FetchedPartition, Partition, Reader, Waiting};
 use crate::replicas::replication::Nearby;
+use crate::replicas::traffic::Route;
 use crate::requests::RequestContext;
 use crate::response::{HandlerResult, Outcome, RequestError, Responder, Response};
 use crate::security::client_quotas::{Account, Quota};
@@ -71,6 +74,17 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: BytesReader<'_>) ->
         limits,
         reader,
         nearby,
+        distance: match reader {
+            Reader::Follower { replica_id, .. } => {
+                context.broker.distance_to_broker(&context.broker.image(), replica_id)
+            }
+            Reader::Consumer { .. } => {
+                context.broker.distance_to_client(context.peer.address, &request.rack_id)
+            }
+        },
+        // A request that waits would not be woken by the end of a beat.
+        finished_beat: Some(request.klamm_relayed_beat)
+            .filter(|beat| *beat != NO_BEAT && request.max_wait_ms == 0),
     };
     let is_refused = |found: &Found| matches!(found, Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED));
     context.is_exempt.set(is_follower && !fetch.found.iter().any(is_refused));
@@ -136,6 +150,9 @@ struct Fetch {
     limits: Limits,
     reader: Reader,
     nearby: Option<Nearby>,
+    distance: Distance,
+    /// A follower that reads the relay's objects has finished the beats up to this one.
+    finished_beat: Option<i64>,
 }
 
 /// Which read of the partitions this is. A request that waits reads them several times.
@@ -184,6 +201,9 @@ impl Fetch {
         let mut room = self.limits.max_bytes;
         let mut cold = Vec::new();
         for (_, wanted, partition) in self.served() {
+            if self.offered_end(partition).is_some_and(|end| end <= wanted.fetch_offset) {
+                continue;
+            }
             let bytes_max = room.min(wanted.max_bytes.max(0) as usize);
             let part = partition.cold_part(wanted.fetch_offset, bytes_max);
             room -= part.as_ref().map_or(0, |part| part.length.min(room));
@@ -253,14 +273,15 @@ impl Fetch {
             true => (0, false),
             false => (max_bytes, min_one_batch),
         };
-        let mut fetched = partition.fetch(wanted, max_bytes, min_one_batch, self.reader);
+        let offered_end = self.offered_end(partition);
+        let mut fetched = partition.fetch_below(offered_end, wanted, max_bytes, min_one_batch, self.reader);
         fetched.has_more &= !is_held_up;
         fetched.is_throttled = self.is_throttled(partition);
         match self.reader {
             Reader::Follower { replica_id, broker_epoch } if matches!(pass, Pass::First) => {
                 // This comes after the read, which has checked that the follower's log does not diverge.
                 if let Some(proposal) =
-                    partition.count_follower(replica_id, broker_epoch, wanted, &mut fetched)
+                    partition.count_follower(replica_id, broker_epoch, wanted, offered_end, &mut fetched)
                 {
                     self.broker.replicas().isr_changes().propose(partition.clone(), proposal);
                 }
@@ -277,6 +298,15 @@ impl Fetch {
             }
             _ => fetched,
         }
+    }
+
+    /// Returns the offset from which the relay withholds a partition's records.
+    fn offered_end(&self, partition: &Partition) -> Option<i64> {
+        let (finished_beat, relay) = (self.finished_beat?, self.broker.replicas().relay()?);
+        let Reader::Follower { replica_id, .. } = self.reader else { return None };
+        relay
+            .offered_end(partition, replica_id, finished_beat)
+            .filter(|_| self.distance == Distance::OtherRack)
     }
 
     /// Whether the bytes that a follower gets of this partition count against the replication
@@ -354,7 +384,8 @@ impl Fetch {
 
     /// Returns the time until which a follower's answer is held for more records, if the node is busy.
     fn held_until(&self, fetched: &Fetched) -> Option<Instant> {
-        let is_small = !fetched.is_urgent && !fetched.is_cut && fetched.bytes < GATHERED_BYTES_MAX;
+        let small_bytes = self.broker.environment().bounds().gathered_bytes_max;
+        let is_small = !fetched.is_urgent && !fetched.is_cut && fetched.bytes < small_bytes;
         let may_hold = matches!(self.reader, Reader::Follower { .. }) && self.limits.may_gather && is_small;
         may_hold.then(|| self.broker.replicas().gathering().next_beat()).flatten()
     }
@@ -426,12 +457,19 @@ impl Fetch {
             .throttles()
             .leader
             .record(throttled_bytes, self.broker.environment().clock.monotonic_ms());
+        if self.distance == Distance::OtherRack && matches!(self.reader, Reader::Follower { .. }) {
+            for (partition, answer) in self.found.iter().zip(&fetched.partitions) {
+                if let (Ok(partition), bytes @ 1..) = (partition, answer.record_bytes()) {
+                    partition.traffic().add_route(Route::ReplicatedAcross, bytes as u64);
+                }
+            }
+        }
         let (mut slices, mut leaders) = (Vec::new(), BTreeSet::new());
         let mut responses: Vec<FetchableTopicResponse<'static>> = Vec::new();
         let answers = self.plan.partitions.iter().zip(fetched.partitions).zip(is_sent);
         for (((key, _), partition), _) in answers.filter(|(_, sent)| *sent) {
             if let Some(traffic) = &partition.traffic {
-                self.broker.metrics().fetched(traffic, partition.record_bytes() as u64);
+                self.broker.metrics().fetched(traffic, self.distance, partition.record_bytes() as u64);
             }
             let mut data = partition_data(key.partition, partition, &mut slices);
             if self.responder.version < EPOCHS_SINCE {

@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::broker::Broker;
-use crate::limits::{LIGHT_FRAME_BYTES_MAX, LIGHT_RECORDS_BYTES_MAX};
+use crate::limits::LIGHT_RECORDS_BYTES_MAX;
 use crate::requests::RequestContext;
 use crate::response::{HandlerResult, LaterResponse, Outcome, RequestError};
 use crate::security::peer::Peer;
@@ -19,14 +19,14 @@ use crate::security::peer::Peer;
 type Handle = fn(&Arc<Broker>, &Arc<Peer>, &[u8], Instant) -> HandlerResult;
 
 /// Whether a request of this size is heavy, whatever it holds.
-pub(super) fn is_heavy(api: ApiKey, frame_bytes: usize) -> bool {
+pub(super) fn is_heavy(broker: &Broker, api: ApiKey, frame_bytes: usize) -> bool {
     match api {
         ApiKey::Produce | ApiKey::Fetch | ApiKey::MirrorWrite => frame_bytes > LIGHT_RECORDS_BYTES_MAX,
         // Their answers grow with the node's partitions, connections or users.
         ApiKey::DescribeNode | ApiKey::DescribeScramKeys => true,
         // It reads logs.
         ApiKey::ListRecordTimes => true,
-        _ => frame_bytes > LIGHT_FRAME_BYTES_MAX,
+        _ => frame_bytes > broker.environment().bounds().light_frame_bytes_max,
     }
 }
 

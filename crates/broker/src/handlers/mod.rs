@@ -80,6 +80,7 @@ mod produce_from_mirror;
 mod produce_in_transaction;
 mod produce_later;
 pub(crate) mod push_telemetry;
+pub(crate) mod relay_pointers;
 pub(crate) mod remove_raft_voter;
 pub(crate) mod report_health;
 mod respelled;

@@ -500,7 +500,13 @@ impl<'p> Produce<'p> {
             fenced if is_transactional && fenced.error_code == ErrorCode::INVALID_PRODUCER_EPOCH => fenced,
             refusal => refusal.by(partition),
         })?;
-        self.context.broker.metrics().produced(partition.traffic(), records.max(0) as u64, bytes as u64);
+        let producer = self.context.broker.distance_to_client(self.context.peer.address, "");
+        self.context.broker.metrics().produced(
+            partition.traffic(),
+            producer,
+            records.max(0) as u64,
+            bytes as u64,
+        );
         self.context.peer.meter.wrote(partition.topic());
         Ok(appended)
     }

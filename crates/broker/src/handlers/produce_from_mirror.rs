@@ -167,7 +167,13 @@ fn begin(context: &RequestContext<'_>, partition: Arc<Partition>, write: MirrorW
             let end = partition.append_for_mirror(mirror_epoch, end_offset, &batches, context.now_ms)?;
             let records =
                 klamm_records::batches(&batches).flatten().map(|batch| batch.header().count.max(0) as u64);
-            context.broker.metrics().produced(partition.traffic(), records.sum(), batches.len() as u64);
+            let mirror = context.broker.distance_to_client(context.peer.address, "");
+            context.broker.metrics().produced(
+                partition.traffic(),
+                mirror,
+                records.sum(),
+                batches.len() as u64,
+            );
             Rest::Commit { end, log_start_offset }
         }
     };

@@ -26,6 +26,7 @@ use crate::handlers::fetch::warm;
 use crate::handlers::leader_endpoints::leader_endpoints;
 use crate::handlers::share_acknowledgements::{Acknowledged, Acknowledgements, check_member, leader_hint};
 use crate::limits::SESSION_UNKNOWN_PARTITIONS_MAX;
+use crate::node::Distance;
 use crate::replicas::partition::{Reader, Waiting};
 use crate::requests::RequestContext;
 use crate::response::{HandlerResult, Outcome, RequestError, Responder, Response};
@@ -58,6 +59,7 @@ struct ShareFetch {
     responder: Responder,
     /// The listener on which the request came.
     listener: Arc<str>,
+    distance: Distance,
     session: ShareSessionKey,
     epoch: i32,
     partitions: Vec<SessionPartition>,
@@ -133,6 +135,7 @@ impl ShareFetch {
             broker: broker.clone(),
             responder: context.responder(),
             listener: context.peer.listener.clone(),
+            distance: broker.distance_to_client(context.peer.address, ""),
             settings,
             session,
             epoch: request.share_session_epoch,
@@ -249,7 +252,7 @@ impl ShareFetch {
                 continue;
             }
             if let Some(traffic) = &taken.traffic {
-                self.broker.metrics().fetched(traffic, taken.record_bytes() as u64);
+                self.broker.metrics().fetched(traffic, self.distance, taken.record_bytes() as u64);
             }
             let mut data = partition_data(at.partition, taken, &mut slices);
             if let Some((leader_id, leader_epoch)) = leader_hint(&self.broker, at, data.error_code) {

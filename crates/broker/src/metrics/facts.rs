@@ -12,11 +12,12 @@ use crate::replicas::traffic::TrafficSample;
 pub(crate) type Fact = (&'static str, fn(&Metrics) -> Value);
 
 /// Taking one lasts as long as there are partitions or connections.
-pub(crate) const FACTS: [Fact; 6] = [
+pub(crate) const FACTS: [Fact; 7] = [
     (facts::EVENTS, events),
     (facts::TOPICS, topics),
     (facts::PARTITIONS, partitions),
     (facts::CLIENTS, clients),
+    (facts::RACKS, super::racks::fact),
     (facts::CONDITION, condition),
     (facts::BALANCER, super::balancer::fact),
 ];
@@ -105,6 +106,7 @@ fn condition(metrics: &Metrics) -> Value {
         "disks": Value::from_iter(disks),
         "certificates": Value::from_iter(certificates),
         "producer_ids": producer_ids(metrics),
+        "relay_troubles": metrics.replicas().relay().map(|relay| relay.requests().troubles()).unwrap_or_default(),
         "held_compactions": held_compactions(metrics),
     })
 }

@@ -27,6 +27,7 @@ mod otlp;
 mod partitions;
 mod process;
 mod quorum;
+mod racks;
 mod requests;
 mod scrape;
 mod security;
@@ -53,7 +54,7 @@ use requests::RequestCounters;
 
 use crate::connection_count::ConnectionCount;
 use crate::coordinators::Coordinators;
-use crate::node::Node;
+use crate::node::{Distance, Node};
 use crate::replicas::Replicas;
 use crate::replicas::traffic::Traffic;
 use crate::security::Security;
@@ -71,6 +72,7 @@ pub(crate) struct Metrics {
     /// Of all topics together, by thread.
     traffic: Box<[Traffic]>,
     started_ms: i64,
+    started_monotonic_ms: i64,
     clients: ClientMetrics,
     backup_reports: parking_lot::Mutex<backups::Reports>,
     /// Set if requests are traced.
@@ -89,6 +91,7 @@ impl Metrics {
         let environment = coordinators.node().environment();
         let (threads, started_ms) = (environment.executors.workers() + 1, environment.clock.now_ms());
         let traffic = (0..threads).map(|_| Traffic::default()).collect();
+        let started_monotonic_ms = coordinators.node().environment().clock.monotonic_ms();
         Self {
             coordinators,
             shared_partitions,
@@ -98,6 +101,7 @@ impl Metrics {
             requests: RequestCounters::new(threads),
             traffic,
             started_ms,
+            started_monotonic_ms,
             clients: ClientMetrics::default(),
             backup_reports: Default::default(),
             spans: OnceLock::new(),
@@ -133,8 +137,9 @@ impl Metrics {
     }
 
     /// Records were appended to a partition whose counters are `partition`.
-    pub(crate) fn produced(&self, partition: &Traffic, records: u64, bytes: u64) {
+    pub(crate) fn produced(&self, partition: &Traffic, producer: Distance, records: u64, bytes: u64) {
         partition.add_in(records, bytes);
+        partition.place_in(producer, bytes);
         self.traffic[thread_number() % self.traffic.len()].add_in(records, bytes);
     }
 
@@ -145,8 +150,9 @@ impl Metrics {
     }
 
     /// Records of a partition whose counters are `partition` are on their way to a consumer.
-    pub(crate) fn fetched(&self, partition: &Traffic, bytes: u64) {
+    pub(crate) fn fetched(&self, partition: &Traffic, consumer: Distance, bytes: u64) {
         partition.add_out(bytes);
+        partition.place_out(consumer, bytes);
         self.traffic[thread_number() % self.traffic.len()].add_out(bytes);
     }
 }

@@ -133,5 +133,6 @@ fn write_traffic(page: &mut Page, metrics: &Metrics) -> usize {
     let omitted = topics.len().saturating_sub(METRICS_TOPICS_MAX);
     topics.truncate(METRICS_TOPICS_MAX);
     traffic::write(page, TrafficSample::of(&metrics.traffic), &topics);
+    super::racks::write(page, metrics, &topics);
     omitted
 }

@@ -11,9 +11,7 @@ use tokio::time::Instant;
 
 use super::Dialer;
 use crate::environment::Environment;
-use crate::limits::{
-    PEER_CONNECTION_IDLE_MS_MAX, PEER_CONNECTIONS_IDLE_MAX, PEER_FRAME_BYTES_MAX, PEERS_IDLE_MAX,
-};
+use crate::limits::{PEER_CONNECTION_IDLE_MS_MAX, PEER_FRAME_BYTES_MAX, PEERS_IDLE_MAX};
 use crate::worker_threads::worker_pool;
 
 /// The connections to other nodes that nobody uses right now.
@@ -92,7 +90,8 @@ impl Peers {
         }
         let links = idle.entry(address).or_default();
         links.push_back(Idle { link, since: Instant::now() });
-        while links.len() > PEER_CONNECTIONS_IDLE_MAX || links.front().is_some_and(|it| !it.is_fresh()) {
+        let idle_max = self.environment.bounds().peer_connections_idle_max;
+        while links.len() > idle_max || links.front().is_some_and(|it| !it.is_fresh()) {
             links.pop_front();
         }
     }

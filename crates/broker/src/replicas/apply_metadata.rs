@@ -20,9 +20,10 @@ use crate::controller::Publisher;
 use crate::controller::config_rules::values;
 use crate::events::{Event, EventKind};
 use crate::internal_topics::is_internal;
+use crate::replicas::catching_up::is_announcement;
 use crate::replicas::partition::{HostedTopics, Partition, PartitionSettings};
 use crate::replicas::replication::key_of;
-use crate::replicas::{Dependents, Replicas, directory_assignments, offline_directories};
+use crate::replicas::{Dependents, Replicas, catching_up, directory_assignments, offline_directories};
 
 /// Applies each committed image to this broker's replicas, and then publishes it to the request
 /// handlers.
@@ -129,12 +130,13 @@ impl MetadataPublisher {
             self.follow_broker_config(image);
             let hosted = self.replicas.hosted();
             hosted.topics().for_each(|topic| self.configure(image, topic.name(), topic.partitions()));
-            return;
+            return self.replicas.fetchers().spread_again(&self.replicas, image, hosted.partitions());
         }
         let hosted = self.replicas.hosted();
         for resource in changed.iter().filter(|resource| resource.kind == ConfigResourceType::Topic) {
             if let Some(topic) = hosted.by_name(&resource.name) {
                 self.configure(image, topic.name(), topic.partitions());
+                self.replicas.fetchers().spread_again(&self.replicas, image, topic.partitions());
             }
         }
     }
@@ -161,7 +163,6 @@ impl MetadataPublisher {
         self.replicas.node().set_layers(layers);
         self.dependents.settings_changed();
         offline_directories::cordon(&self.replicas);
-        self.replicas.fetchers().spread_anew(&self.replicas);
     }
 
     /// Names the settings that differ from the published image's. Their values may be secret.
@@ -315,7 +316,7 @@ impl MetadataPublisher {
             self.is_registered = false;
             return coordinating;
         }
-        let mut expects_followers = false;
+        let (mut expects_followers, mut announced) = (false, Vec::new());
         let all = (!self.is_registered).then(|| everything(image).changed_partitions);
         self.is_registered = true;
         for (id, topic, local) in with_topics(image, hosted, all.as_ref().unwrap_or(changed)) {
@@ -324,6 +325,10 @@ impl MetadataPublisher {
             let has_lead = state.leader == self.replicas.node().node_id();
             if has_lead {
                 self.count_isr_change(id, state.isr.len());
+                let before = self.replicas.node().image();
+                if before.topics.partition(id).is_some_and(|before| is_announcement(before, state)) {
+                    announced.push(local.clone());
+                }
             }
             let followed = local.follow(self.replicas.node().node_id(), state, &image.cluster);
             if let Some(proposal) = followed.proposal {
@@ -333,7 +338,7 @@ impl MetadataPublisher {
             if has_lead || !state.has_leader() {
                 self.replicas.fetchers().leave(key_of(local));
             } else if followed.is_new_epoch {
-                self.replicas.fetchers().follow(&self.replicas, local.clone(), state.leader);
+                self.replicas.fetchers().follow(&self.replicas, image, local.clone(), state.leader);
             }
             // Images were skipped, and another broker may have led in one of them. So the
             // coordinator loads the partition again.
@@ -342,6 +347,7 @@ impl MetadataPublisher {
                 coordinating.push(LeadershipChange { partition: local.clone(), is_led: has_lead });
             }
         }
+        catching_up::prepare_announced_hand_over(&self.replicas, announced);
         if expects_followers {
             self.replicas
                 .parking

@@ -1,17 +1,22 @@
 //! Before a planned hand-over, the followers get a moment to fetch what was acknowledged with `acks=1`.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use klamm_metadata::partition::Partition as Registration;
 use klamm_protocol::extensions::report_health_request::LaggingFollowers;
 use tokio::time::{Instant, sleep};
 
 use super::Replicas;
-use crate::limits::{HAND_OVER_CATCH_UP_MS_MAX, HAND_OVER_LOOK_MS};
+use super::partition::Partition;
+use crate::environment::Place;
+use crate::limits::{ANNOUNCED_HOLD_MS, HAND_OVER_CATCH_UP_MS_MAX, HAND_OVER_LOOK_MS};
 
 /// Waits until the in-sync followers have all acknowledged records, and returns those that still lack some after
 /// the time for that. Call it while the hand-over is held.
 pub(crate) async fn wait_for_followers(replicas: &Replicas) -> Vec<LaggingFollowers> {
     let deadline = Instant::now() + Duration::from_millis(HAND_OVER_CATCH_UP_MS_MAX);
+    hurry_relay(replicas);
     let hosted = replicas.hosted().clone();
     let mut behind: Vec<_> = hosted.partitions().collect();
     loop {
@@ -27,5 +32,53 @@ pub(crate) async fn wait_for_followers(replicas: &Replicas) -> Vec<LaggingFollow
             return lagging;
         }
         sleep(Duration::from_millis(HAND_OVER_LOOK_MS)).await;
+    }
+}
+
+/// Whether the controller has announced an election, by a change of nothing but the partition's epoch.
+pub(super) fn is_announcement(before: &Registration, after: &Registration) -> bool {
+    before.partition_epoch < after.partition_epoch
+        && before.leader_epoch == after.leader_epoch
+        && before.isr == after.isr
+        && *after == Registration { partition_epoch: after.partition_epoch, ..before.clone() }
+}
+
+/// Acknowledges only the committed records of these partitions, until the election has had its time.
+pub(super) fn prepare_announced_hand_over(replicas: &Arc<Replicas>, partitions: Vec<Arc<Partition>>) {
+    if partitions.is_empty() || !replicas.node().config().klamm_step_down_enable {
+        return;
+    }
+    partitions.iter().for_each(|partition| partition.begin_announcement());
+    let replicas = replicas.clone();
+    replicas.node().clone().environment().spawn(Place::Control, move || async move {
+        hurry_relay(&replicas);
+        sleep(Duration::from_millis(ANNOUNCED_HOLD_MS)).await;
+        partitions.iter().for_each(|partition| partition.end_announcement());
+        replicas.node().condition().hand_over().wake();
+    });
+}
+
+/// Prepares the hand-over that follows if a proposal completes a reassignment, and takes this broker's replica away.
+pub(super) async fn prepare_completion(replicas: &Arc<Replicas>, proposed: Vec<Arc<Partition>>) {
+    let (node, mut leaving) = (replicas.node(), proposed);
+    leaving.retain(|partition| {
+        let image = node.image();
+        let state = image.topics.partition(super::replication::key_of(partition));
+        state.is_some_and(|state| state.removing_replicas.contains(&node.node_id()))
+    });
+    if leaving.is_empty() || !node.config().klamm_step_down_enable {
+        return;
+    }
+    prepare_announced_hand_over(replicas, leaving.clone());
+    let deadline = Instant::now() + Duration::from_millis(HAND_OVER_CATCH_UP_MS_MAX);
+    while !leaving.is_empty() && Instant::now() < deadline {
+        sleep(Duration::from_millis(HAND_OVER_LOOK_MS)).await;
+        leaving.retain(|partition| partition.has_uncommitted_promise());
+    }
+}
+
+fn hurry_relay(replicas: &Replicas) {
+    if let Some(relay) = replicas.relay() {
+        relay.hurry();
     }
 }

@@ -21,7 +21,6 @@ use klamm_protocol::messages::assign_replicas_to_dirs_request::{DirectoryData, P
 use parking_lot::Mutex;
 
 use crate::environment::Place;
-use crate::limits::ASSIGNMENTS_PER_REQUEST_MAX;
 use crate::replicas::Replicas;
 use crate::replicas::apply_metadata::is_left_to_us;
 
@@ -45,11 +44,11 @@ impl DirectoryAssignments {
     }
 
     /// The next to be told. After `None` the next to be added need somebody who begins again.
-    fn take(&self) -> Option<BTreeSet<TopicIdPartition>> {
+    fn take(&self, count_max: usize) -> Option<BTreeSet<TopicIdPartition>> {
         let mut waiting = self.0.lock();
         let all = waiting.take().filter(|all| !all.is_empty())?;
         let mut all = all.into_iter();
-        let taken = all.by_ref().take(ASSIGNMENTS_PER_REQUEST_MAX).collect();
+        let taken = all.by_ref().take(count_max).collect();
         *waiting = Some(all.collect());
         Some(taken)
     }
@@ -82,7 +81,8 @@ pub(crate) fn report<'r>(
 
 /// Until the controller has heard of all: a replica whose directory it takes for lost is never elected.
 async fn tell_all(replicas: &Replicas) {
-    while let Some(ids) = replicas.directory_assignments.take() {
+    let count_max = replicas.node().environment().bounds().assignments_per_request_max;
+    while let Some(ids) = replicas.directory_assignments.take(count_max) {
         let (image, dirs, broker_id) =
             (replicas.node().image(), replicas.log_dirs(), replicas.node().node_id());
         let directory = |id: &TopicIdPartition| Some((*id, untold_directory(&image, dirs, broker_id, *id)?));
@@ -221,9 +221,9 @@ mod tests {
         };
         assert!(!untold.add(ids(&[])));
         assert!(untold.add(ids(&[1, 2])));
-        assert_eq!(untold.take(), Some(ids(&[1, 2])));
+        assert_eq!(untold.take(10), Some(ids(&[1, 2])));
         assert!(!untold.add(ids(&[2])), "it was moved while it was told");
-        assert_eq!([untold.take(), untold.take()], [Some(ids(&[2])), None]);
+        assert_eq!([untold.take(10), untold.take(10)], [Some(ids(&[2])), None]);
         assert!(untold.add(ids(&[3])), "the teller has gone");
     }
 

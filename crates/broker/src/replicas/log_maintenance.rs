@@ -20,6 +20,9 @@ const SWEEP_MS: i64 = 1000;
 /// How often the logs that were not written since the last time give up the bytes that they keep in memory.
 const IDLE_TAILS_MS: i64 = 5000;
 
+/// The shortest time between two checkpoints for the log starts of followers.
+const LOG_STARTS_PAUSE_MS: u64 = 1000;
+
 /// How often files are closed that were not used since the last time.
 const UNUSED_FILES_MS: i64 = 30_000;
 
@@ -103,6 +106,22 @@ pub(crate) fn start(replicas: &Arc<Replicas>, metadata_dirs: Option<Arc<LogDirs>
     for task in TASKS {
         let context = MaintenanceContext { replicas: replicas.clone(), metadata_dirs: metadata_dirs.clone() };
         replicas.node().environment().spawn(Place::Control, move || run(context, task));
+    }
+    let context = MaintenanceContext { replicas: replicas.clone(), metadata_dirs: None };
+    replicas.node().environment().spawn(Place::Control, move || store_followers_log_starts(context));
+}
+
+/// Writes the log starts down as soon as a follower has moved one, so that deleted records stay deleted if it leads
+/// after a crash.
+async fn store_followers_log_starts(context: MaintenanceContext) {
+    let replicas = context.replicas.clone();
+    loop {
+        replicas.log_start_moved.notified().await;
+        let context = context.clone();
+        if replicas.node().environment().blocking(move || checkpoint_offsets(&context)).await.is_err() {
+            return;
+        }
+        tokio::time::sleep(Duration::from_millis(LOG_STARTS_PAUSE_MS)).await;
     }
 }
 

@@ -9,6 +9,7 @@ pub(crate) mod log_maintenance;
 pub(crate) mod offline_directories;
 pub(crate) mod parking;
 pub(crate) mod partition;
+pub(crate) mod relay;
 pub(crate) mod replica_move;
 pub(crate) mod replication;
 pub(crate) mod throttles;
@@ -18,15 +19,18 @@ use std::sync::Arc;
 
 use arc_swap::{ArcSwap, Guard};
 use klamm_log::LogDirs;
+use klamm_log::remote::RemoteStore;
 use klamm_metadata::{MetadataDelta, MetadataImage};
 use klamm_replica::{FetchSessions, Position};
 use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::Notify;
 
 use self::directory_assignments::DirectoryAssignments;
 use self::gathering::Gathering;
 use self::offline_directories::OfflineDirectories;
 use self::parking::Parking;
 use self::partition::{HostedTopics, Partition};
+use self::relay::Relay;
 use self::replica_move::Moves;
 use self::replication::{Fetchers, IsrChanges};
 use self::throttles::Throttles;
@@ -55,6 +59,9 @@ pub(crate) struct Replicas {
     throttles: Throttles,
     offline_directories: OfflineDirectories,
     start_from_tier: Option<StartFromTier>,
+    relay: Option<Arc<Relay>>,
+    /// Notified when a follower's log start has moved.
+    log_start_moved: Notify,
     topic_traffic: TopicTraffic,
     counts: ReplicaCounts,
 }
@@ -87,12 +94,15 @@ impl Replicas {
         peers: Peers,
         log_dirs: Arc<LogDirs>,
         start_from_tier: Option<StartFromTier>,
+        store: Option<Arc<dyn RemoteStore>>,
     ) -> Self {
         let node = controller_client.node().clone();
         let config = node.config();
         let sessions_max = config.max_incremental_fetch_session_cache_slots.max(0) as usize;
         let cleaner_ran_ms = node.environment().clock.monotonic_ms().into();
-        let gathering = Gathering::new(node.environment().executors.busy_requests_per_second());
+        let gathering = Gathering::new(node.environment().bounds().busy_requests_per_second);
+        let relay =
+            store.filter(|_| node.rack().is_some()).map(|store| Arc::new(Relay::new(node.clone(), store)));
         Self {
             node,
             controller_client,
@@ -111,6 +121,8 @@ impl Replicas {
             throttles: Throttles::new(&config),
             offline_directories: OfflineDirectories::default(),
             start_from_tier,
+            relay,
+            log_start_moved: Notify::new(),
             topic_traffic: TopicTraffic::default(),
             counts: ReplicaCounts { cleaner_ran_ms, ..ReplicaCounts::default() },
         }
@@ -169,6 +181,11 @@ impl Replicas {
     /// What fetches from the leaders of partitions that are followed here.
     fn fetchers(&self) -> &Fetchers {
         &self.fetchers
+    }
+
+    /// `None` unless the broker has a rack and a store.
+    pub(crate) fn relay(&self) -> Option<&Arc<Relay>> {
+        self.relay.as_ref()
     }
 
     pub(crate) fn offline_directories(&self) -> &OfflineDirectories {

@@ -147,7 +147,7 @@ impl Parking {
         woken: Arc<Notify>,
         began_ms: i64,
     ) -> SessionFetch {
-        let large = replicas.node().environment().executors.large_session_partitions();
+        let large = replicas.node().environment().bounds().large_session_partitions;
         let is_large = matches!(reader, Reader::Follower { .. }) && plan.session_len() >= large;
         session.changes.lock().is_large = is_large;
         let must_be_short = is_large && began_ms < self.short_waits_until_ms.load(Ordering::SeqCst);

@@ -9,6 +9,25 @@ use std::sync::atomic::{AtomicI64, AtomicU64};
 use klamm_protocol::Uuid;
 use parking_lot::Mutex;
 
+use crate::node::Distance;
+
+/// The way that bytes of records take between the racks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Route {
+    ProducedInRack,
+    ProducedAcross,
+    ProducedUnknown,
+    ConsumedInRack,
+    ConsumedAcross,
+    ConsumedUnknown,
+    /// Sent directly to a follower in another rack; the leader counts them.
+    ReplicatedAcross,
+    /// Read from the store; the follower counts them.
+    Relayed,
+}
+
+const ROUTES: usize = Route::Relayed as usize + 1;
+
 /// Counters of records. On cache lines of their own, because other threads count beside them.
 #[derive(Debug, Default)]
 #[repr(align(64))]
@@ -20,6 +39,7 @@ pub(crate) struct Traffic {
     reads: AtomicU64,
     refusals: AtomicU64,
     bytes_refused: AtomicU64,
+    routes: [AtomicU64; ROUTES],
 }
 
 /// The values of some counters at one time.
@@ -32,6 +52,7 @@ pub(crate) struct TrafficSample {
     pub(crate) reads: u64,
     pub(crate) refusals: u64,
     pub(crate) bytes_refused: u64,
+    routes: [u64; ROUTES],
 }
 
 impl Traffic {
@@ -44,6 +65,29 @@ impl Traffic {
     pub(crate) fn add_out(&self, bytes: u64) {
         self.bytes_out.fetch_add(bytes, Relaxed);
         self.reads.fetch_add(1, Relaxed);
+    }
+
+    pub(crate) fn add_route(&self, route: Route, bytes: u64) {
+        self.routes[route as usize].fetch_add(bytes, Relaxed);
+    }
+
+    /// Notes where the producer of bytes is that [`Traffic::add_in`] has counted.
+    pub(crate) fn place_in(&self, producer: Distance, bytes: u64) {
+        self.place(producer, [Route::ProducedInRack, Route::ProducedAcross, Route::ProducedUnknown], bytes);
+    }
+
+    /// The same for a consumer and [`Traffic::add_out`].
+    pub(crate) fn place_out(&self, consumer: Distance, bytes: u64) {
+        self.place(consumer, [Route::ConsumedInRack, Route::ConsumedAcross, Route::ConsumedUnknown], bytes);
+    }
+
+    fn place(&self, client: Distance, [in_rack, across, unknown]: [Route; 3], bytes: u64) {
+        let route = match client {
+            Distance::SameRack => in_rack,
+            Distance::OtherRack => across,
+            Distance::Unknown => unknown,
+        };
+        self.add_route(route, bytes);
     }
 
     pub(crate) fn add_refused(&self, bytes: u64) {
@@ -60,11 +104,16 @@ impl Traffic {
             reads: self.reads.load(Relaxed),
             refusals: self.refusals.load(Relaxed),
             bytes_refused: self.bytes_refused.load(Relaxed),
+            routes: self.routes.each_ref().map(|bytes| bytes.load(Relaxed)),
         }
     }
 }
 
 impl TrafficSample {
+    pub(crate) fn on_route(&self, route: Route) -> u64 {
+        self.routes[route as usize]
+    }
+
     /// The sum of several counters.
     pub(crate) fn of<'t>(counters: impl IntoIterator<Item = &'t Traffic>) -> Self {
         counters.into_iter().map(Traffic::sample).fold(Self::default(), Self::add)
@@ -83,6 +132,7 @@ impl Add for TrafficSample {
             reads: self.reads + other.reads,
             refusals: self.refusals + other.refusals,
             bytes_refused: self.bytes_refused + other.bytes_refused,
+            routes: std::array::from_fn(|route| self.routes[route] + other.routes[route]),
         }
     }
 }

@@ -62,6 +62,7 @@ fn need(api: ApiKey, version: i16, role: ListenerRole) -> Need {
         | A::BrokerRegistration
         | A::BrokerHeartbeat
         | A::ReportHealth
+        | A::RelayPointers
         | A::ControllerRegistration
         | A::AllocateProducerIds
         | A::InitializeShareGroupState

@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use std::future::Future;
 use std::hash::Hash;
 use std::sync::Arc;
+use std::time::Duration;
 
 use klamm_controller::{Controller, Decision, Step};
 use klamm_protocol::header::RequestHeader;
@@ -14,7 +15,7 @@ use tokio::time::Instant;
 
 use crate::broker::Broker;
 use crate::controller::{Cause, NodeRequest};
-use crate::limits::{LIGHT_ELEMENTS_MAX, REPEATS_MAX};
+use crate::limits::{ANNOUNCEMENT_MS, LIGHT_ELEMENTS_MAX, REPEATS_MAX};
 use crate::metrics::Pusher;
 use crate::response::{HandlerResult, Outcome, RequestError, Responder};
 use crate::security::authorization::Resource;
@@ -155,6 +156,32 @@ impl<'c> RequestContext<'c> {
         let (controller, cause) = (self.broker.controller().clone(), Cause::Request(self.responder.api));
         self.respond_after(async move {
             let decided = controller.decide_because(cause, move |controller, step| decide(controller, step));
+            decided.await.map_err(|_| RequestError::NotController)
+        })
+    }
+
+    /// The same for a decision that may replace leaders. It is announced to them first, and made again a moment later.
+    pub(crate) fn decide_after_announcing<M: Encode + Send + 'static>(
+        &self,
+        decide: impl Fn(&Controller) -> Decision<M> + Send + Sync + 'static,
+    ) -> HandlerResult {
+        let (controller, cause) = (self.broker.controller().clone(), Cause::Request(self.responder.api));
+        let decide = Arc::new(decide);
+        let plan = decide.clone();
+        let announce = move |controller: &mut Controller, _: &mut Step<'_>| {
+            let Decision { records, response } = plan(controller);
+            match controller.announcements(&records) {
+                announcements if announcements.is_empty() => Decision { records, response: Some(response) },
+                announcements => Decision { records: announcements, response: None },
+            }
+        };
+        self.respond_after(async move {
+            let announced = controller.decide_because(cause, announce).await;
+            if let Some(response) = announced.map_err(|_| RequestError::NotController)? {
+                return Ok(response);
+            }
+            tokio::time::sleep(Duration::from_millis(ANNOUNCEMENT_MS)).await;
+            let decided = controller.decide_because(cause, move |controller, _| decide(controller));
             decided.await.map_err(|_| RequestError::NotController)
         })
     }

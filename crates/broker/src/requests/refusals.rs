@@ -4,7 +4,8 @@
 //! holds anything but the error and names from the request.
 
 use klamm_protocol::extensions::{
-    DescribeNodeResponse, DescribeScramKeysResponse, HoldCommitsResponse, ReportHealthResponse,
+    DescribeNodeResponse, DescribeScramKeysResponse, HoldCommitsResponse, RelayPointersResponse,
+    ReportHealthResponse,
 };
 use klamm_protocol::messages::*;
 use klamm_protocol::{ApiKey, ErrorCode, Reader};
@@ -91,6 +92,7 @@ pub(crate) fn of(api: ApiKey) -> Option<Refusal> {
         ApiKey::DescribeScramKeys => bare!(DescribeScramKeysResponse),
         ApiKey::HoldCommits => bare!(HoldCommitsResponse),
         ApiKey::ReportHealth => bare!(ReportHealthResponse),
+        ApiKey::RelayPointers => bare!(RelayPointersResponse),
         ApiKey::ShareFetch => bare!(ShareFetchResponse),
         ApiKey::ShareAcknowledge => bare!(ShareAcknowledgeResponse),
         ApiKey::InitProducerId => bare!(InitProducerIdResponse, producer_id: -1, producer_epoch: -1),

@@ -24,6 +24,8 @@ pub(crate) struct Peer {
     pub(crate) role: ListenerRole,
     /// Whether a broker hands on what its client asks for.
     pub(crate) is_enveloped: bool,
+    /// Whether the connection is on the spare thread, which must not append.
+    pub(crate) is_on_spare_thread: bool,
     /// Who the client is.
     pub(crate) session: Session,
     /// Until when a quota keeps the connection from being read.

@@ -25,12 +25,12 @@ use crate::controller::{
     OutboundConfig, PeriodicElections, Requests, SnapshotPolicy, dead_brokers, unreachable_brokers,
 };
 use crate::environment::{Environment, ExecutorStopped, Place};
-use crate::limits::{ELECTIONS_PER_STEP_MAX, LAST_COMMIT_MS_MAX, RESIGNATION_MS_MAX, STOP_SNAPSHOT_MS_MAX};
+use crate::limits::{LAST_COMMIT_MS_MAX, RESIGNATION_MS_MAX, STOP_SNAPSHOT_MS_MAX};
 use crate::metrics::{self, Sampling, Telemetry};
 use crate::node::Node;
 use crate::observer::Observer;
 use crate::replicas::apply_metadata::{self, MetadataPublisher};
-use crate::replicas::{log_maintenance, offline_directories, replica_move, replication};
+use crate::replicas::{log_maintenance, offline_directories, relay, replica_move, replication};
 use crate::security::peer::ListenerRole;
 use crate::security::stored_credentials::StoredCredentials;
 use crate::security::{Security, SecurityError, SecuritySetup, token_expiry, transport};
@@ -297,7 +297,7 @@ fn controller_config(broker: &Broker, node: &NodeConfig, config: &BrokerConfig) 
         default_partitions: config.num_partitions,
         default_replication_factor: config.default_replication_factor as i16,
         session_timeout_ms: i64::from(config.broker_session_timeout_ms),
-        elections_per_step_max: ELECTIONS_PER_STEP_MAX,
+        elections_per_step_max: broker.environment().bounds().elections_per_step_max,
         features: supported.map(|(name, range)| (name.to_owned(), range)).collect(),
         quorum_node_ids: [node.node_id].into(),
     }
@@ -376,6 +376,7 @@ fn start_broker_tasks(broker: &Arc<Broker>, registration: Arc<Registration>) {
         broker.environment().spawn(Place::Control, move || cut_off::watch(watching, answers));
     }
     replication::start(broker.replicas());
+    relay::start_sweeps(broker.replicas());
     tier::start(broker.replicas(), broker.tier().cloned());
 }
 

@@ -146,6 +146,10 @@ impl TierState {
         })
     }
 
+    pub(crate) fn store(&self) -> &Arc<dyn RemoteStore> {
+        &self.store
+    }
+
     /// Follows the settings that can change while the broker runs.
     pub(crate) fn configure(&self, config: RemoteConfig) {
         self.copies.resize(config.copiers);

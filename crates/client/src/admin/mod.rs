@@ -133,7 +133,7 @@ pub type Outcomes<K, T> = Vec<(K, Result<T, Refusal>)>;
 /// The admin client. Clones share connections.
 #[derive(Clone)]
 pub struct Admin {
-    cluster: Arc<Cluster>,
+    pub(crate) cluster: Arc<Cluster>,
 }
 
 impl Admin {

@@ -180,10 +180,13 @@ pub struct AdminConfig {
 }
 
 /// What admin clients have beyond that.
-const ADMIN_SETTINGS: &[Setting<AdminConfig>] = &[Setting {
-    name: "bootstrap.controllers",
-    set: |c, v| parse::servers(v).map(|v| c.client.bootstrap_controllers = v),
-}];
+const ADMIN_SETTINGS: &[Setting<AdminConfig>] = &[
+    super::rack::setting(),
+    Setting {
+        name: "bootstrap.controllers",
+        set: |c, v| parse::servers(v).map(|v| c.client.bootstrap_controllers = v),
+    },
+];
 
 impl HasClient for AdminConfig {
     fn client_mut(&mut self) -> &mut ClientConfig {

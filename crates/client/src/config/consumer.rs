@@ -180,6 +180,7 @@ const SETTINGS: &[Setting<ConsumerConfig>] = &[
         set: |c, v| parse::boolean(v).map(|v| c.allow_auto_create_topics = v),
     },
     rack::setting(),
+    rack::ENDS,
     Setting { name: "check.crcs", set: |c, v| parse::boolean(v).map(|v| c.check_crcs = v) },
     Setting {
         name: "enable.partition.eof",

@@ -73,7 +73,6 @@ const WITHOUT_EFFECT: &[&str] = &[
     "bootstrap.resolve.timeout.ms",
     "buffer.memory.allocation.strategy",
     "client.dns.lookup",
-    "client.rack",
     "compression.lz4.level",
     "default.list.key.serde.inner",
     "default.list.key.serde.type",

@@ -109,8 +109,10 @@ pub(super) fn run(shared: Arc<Shared>) -> impl Future<Output = ()> {
 }
 
 async fn drive(shared: Arc<Shared>) {
-    if shared.config.client.rack().is_some() && shared.config.enable_partition_eof {
-        tracing::warn!("client.rack has no effect with enable.partition.eof: only leaders know the ends");
+    if shared.config.client.rack().is_some() && !shared.config.may_read_followers() {
+        tracing::warn!(
+            "client.rack has no effect with enable.partition.eof, unless enable.follower.eof is set"
+        );
     }
     let group = shared.config.group_id.as_ref().map(|group| GroupDriver::new(group, &shared.config));
     let mut driver = Driver {
@@ -355,7 +357,7 @@ impl Driver {
             } else {
                 i32::MAX
             }),
-            names_rack: !config.enable_partition_eof && self.read_replicas.are_wanted(now),
+            names_rack: config.may_read_followers() && self.read_replicas.are_wanted(now),
         };
         // The application may have moved or removed a partition since the lock was last held.
         asked.retain(|fetchable| state.positions.fetching(&fetchable.partition, fetchable.version));

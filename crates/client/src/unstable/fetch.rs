@@ -39,6 +39,9 @@ pub struct Fetch<'a> {
     pub session_epoch: i32,
     /// Whether the answer ends before the first open transaction, and names the aborted ones.
     pub is_committed_only: bool,
+    /// The client's rack, or nothing. Name it only to a broker in that rack: another one may answer with a replica
+    /// in place of batches.
+    pub rack: &'a str,
 }
 
 /// The records of a producer from an offset up to its next marker, which aborts them.
@@ -103,6 +106,7 @@ impl<'a> Fetch<'a> {
             session_id: 0,
             session_epoch: -1,
             is_committed_only: false,
+            rack: "",
         }
     }
 
@@ -155,6 +159,7 @@ impl<'a> Fetch<'a> {
             session_id: self.session_id,
             session_epoch: self.session_epoch,
             topics: topics.collect(),
+            rack_id: self.rack.to_owned().into(),
             ..FetchRequest::default()
         }
     }

@@ -5,6 +5,7 @@
 mod committed;
 mod extensions;
 mod fetch;
+mod nearby;
 mod produce;
 
 pub use self::committed::Committed;
@@ -12,5 +13,6 @@ pub use self::extensions::{
     alter_scram_keys, describe_node, describe_scram_keys, hold_commits, mirror_commit, offers,
 };
 pub use self::fetch::{AbortedRun, Batches, Fetch, FetchFrom, Fetched, FetchedPartition, fetch_one};
+pub use self::nearby::{Nearby, nearby_replica};
 pub use self::produce::{SentWrites, Write, produce, send_mirror_writes};
 pub use crate::group::topic_ids::TopicIds;

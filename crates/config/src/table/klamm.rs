@@ -75,6 +75,8 @@ settings! { pub(super) KLAMM:
         "Address, as `host:port`, where `/metrics`, `/health` and `/ready` are served over HTTP; empty serves none.";
     long "klamm.producer.ids.per.hour.max" = "0", at_least(0), cluster_wide, done:
         "How many [producer ids](limits.md#producer-ids) a broker gives one client within an hour; with 0 there is no limit.";
+    list "klamm.rack.subnets" = "", any, cluster_wide, done:
+        "The racks of clients by their addresses, as `SUBNET=RACK,…`, so that [`klamm cluster cost`](zones.md#the-bill) can measure their traffic between racks.";
     string "klamm.registry.listener" = "", any, read_only, done:
         "Address, as `host:port`, where the schema registry is served over HTTP; empty runs none.";
     string "klamm.registry.broker.listener.name" = "", any, read_only, done:

@@ -23,6 +23,8 @@ settings! { pub(super) TOPIC:
         "How the subject of a value is named.";
     boolean "klamm.schema.validation.content" = "false", any, per_resource, done, when_set():
         "Where a schema's id is validated, also refuse a key or value that does not fit that schema.";
+    boolean "klamm.replication.relay" = "false", any, per_resource, done, when_set():
+        "Send the records to followers in other racks [through the object store](zones.md#relay-replication), which is cheaper and slower.";
     long "delete.retention.ms" = "86400000", at_least(0), per_resource, done, broker("log.cleaner.delete.retention.ms"):
         "How long a tombstone stays in a compacted topic.";
     boolean "errors.deadletterqueue.group.enable" = "false", any, per_resource, done:

@@ -18,7 +18,7 @@ const LIFE: Duration = Duration::from_secs(5);
 /// The sections that need a right on the cluster, by the first segment of their address.
 const NEEDS: [(AclOperation, &[&str]); 2] = [
     (AclOperation::Describe, &["doctor", "quorum", "balance", "moves", "acls", "users"]),
-    (AclOperation::DescribeConfigs, &["events", "clients", "quotas"]),
+    (AclOperation::DescribeConfigs, &["events", "clients", "quotas", "cost"]),
 ];
 
 pub(super) async fn refresh(visit: &Visit) {

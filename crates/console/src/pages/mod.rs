@@ -8,6 +8,7 @@ mod browser;
 mod clients;
 mod connectors;
 mod copies;
+mod cost;
 mod doctor;
 mod events;
 mod facts;

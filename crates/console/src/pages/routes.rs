@@ -80,6 +80,7 @@ routes! {
         ["events"] => events::list(visit),
         ["clients"] => clients::list(visit),
         ["quotas"] => clients::quotas(visit),
+        ["cost"] => cost::show(visit),
         ["balance"] => balance::plan(visit),
         ["moves"] => balance::moves(visit),
         ["mirrors"] => copies::mirrors(visit),

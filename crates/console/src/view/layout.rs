@@ -56,7 +56,7 @@ const MENU: &[(&str, &[Section])] = &[
 const TABS: &[&[(&str, &str)]] = &[
     &[("schemas", "Subjects"), ("schema-settings", "Settings")],
     &[("brokers", "Brokers"), ("quorum", "Quorum")],
-    &[("clients", "Busiest"), ("quotas", "Quotas")],
+    &[("clients", "Busiest"), ("quotas", "Quotas"), ("cost", "Cost")],
     &[("balance", "Plan"), ("moves", "Moves under way")],
     &[("mirrors", "Mirrors"), ("tiers", "Tiers"), ("backups", "Backups")],
 ];

@@ -74,6 +74,7 @@ async fn her_menu_has_only_what_she_may_use_and_refusals_name_the_right() {
         ("/transactions/x", "DESCRIBE on the transactional id x"),
         ("/acls", "DESCRIBE on the cluster"),
         ("/quotas", "DESCRIBE_CONFIGS on the cluster"),
+        ("/cost", "DESCRIBE_CONFIGS on the cluster"),
     ] {
         ann.get(address).await.is(403).has(&format!("You need {right} for this."));
     }

@@ -5,9 +5,11 @@ use klamm_metadata::configs::{ConfigResource, ConfigResourceType};
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use klamm_protocol::messages::incremental_alter_configs_request as incremental;
-use klamm_protocol::messages::{AlterConfigsRequest, IncrementalAlterConfigsRequest};
+use klamm_protocol::messages::{
+    AlterConfigsRequest, BrokerRegistrationRequest, IncrementalAlterConfigsRequest,
+};
 
-use crate::cluster::{Cluster, topic};
+use crate::cluster::{Cluster, registration, topic};
 
 const SET: i8 = 0;
 const DELETE: i8 = 1;
@@ -260,4 +262,21 @@ fn only_a_broker_adds_cordoned_directories() {
             cluster.decide(|controller, _| controller.incremental_alter_configs(&request, forwarded));
         assert_eq!(response.responses[0].error_code, code, "{paths} {forwarded}");
     }
+}
+
+#[test]
+fn relaying_needs_two_racks_and_a_topic_of_a_user() {
+    let mut cluster = cluster();
+    cluster.create(vec![topic("__own", 1, 1)]);
+    let relay = |cluster: &mut Cluster, topic, value| {
+        alter(cluster, (TOPIC.0, topic), &[("klamm.replication.relay", SET, Some(value))]).0
+    };
+    for (id, rack) in [(2, "a"), (3, "a"), (4, "b")] {
+        assert_eq!(relay(&mut cluster, "t", "true"), ErrorCode::INVALID_CONFIG);
+        assert_eq!(relay(&mut cluster, "t", "false"), ErrorCode::NONE);
+        let broker = BrokerRegistrationRequest { rack: Some(rack.into()), ..registration(id, id as u128) };
+        cluster.register(&broker).unwrap();
+    }
+    assert_eq!(relay(&mut cluster, "t", "true"), ErrorCode::NONE);
+    assert_eq!(relay(&mut cluster, "__own", "true"), ErrorCode::INVALID_CONFIG);
 }

@@ -17,7 +17,8 @@ use crate::signals::asked_to_stop_or;
 use crate::units::shown_bytes;
 
 /// The node has one replica, no tier and no registry, and must not remove a record before it is compared.
-const TOPIC_SETTINGS: [(&str, &str); 7] = [
+const TOPIC_SETTINGS: [(&str, &str); 8] = [
+    ("klamm.replication.relay", "false"),
     ("min.insync.replicas", "1"),
     ("remote.storage.enable", "false"),
     ("confluent.key.schema.validation", "false"),

@@ -2,6 +2,7 @@
 
 mod balance;
 mod balancer;
+mod cost;
 mod describe;
 mod dev;
 mod events;
@@ -26,6 +27,7 @@ pub(crate) enum ClusterCommand {
     Balancer(balancer::Balancer),
     Restart(restart::Restart),
     Events(events::Events),
+    Cost(cost::Cost),
     Dev(dev::Dev),
 }
 
@@ -38,6 +40,7 @@ impl ClusterCommand {
             Self::Balancer(command) => block_on(noting_delay(command.run())),
             Self::Restart(command) => block_on(command.run()),
             Self::Events(command) => block_on(noting_delay(command.run())),
+            Self::Cost(command) => block_on(command.run()),
             Self::Dev(command) => command.run(verbose),
         }
     }

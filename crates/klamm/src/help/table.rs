@@ -103,6 +103,7 @@ pub(super) const EFFECTS: &[(&str, Effect)] = &[
     ("cluster balancer", Reads),
     ("cluster restart", Plans),
     ("cluster events", Reads),
+    ("cluster cost", Reads),
     ("cluster dev", Serves),
     ("broker log-dirs", Reads),
     ("broker maintenance", PlansExcept("--end")),

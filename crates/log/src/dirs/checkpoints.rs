@@ -7,6 +7,7 @@
 //! that older offsets never replace newer ones.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -73,6 +74,16 @@ impl Checkpoint {
         if *self.read(disk)? == table { Ok(()) } else { self.write(disk, table) }
     }
 
+    /// Removes the file for good, which needs no room.
+    fn remove(&mut self, disk: &dyn Disk) -> io::Result<()> {
+        (self.content, self.is_durable) = (None, false);
+        disk.remove(&self.path)
+            .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })?;
+        self.path.parent().map_or(Ok(()), |directory| disk.sync_dir(directory))?;
+        (self.content, self.is_durable) = (Some(Arc::default()), true);
+        Ok(())
+    }
+
     fn says(&self, name: &TopicPartition, holds: impl FnOnce(Option<i64>) -> bool) -> bool {
         self.content.as_ref().is_some_and(|table| holds(table.get(name)))
     }
@@ -88,6 +99,11 @@ impl Checkpoints {
             compacted_to: file(CLEANER_OFFSET_CHECKPOINT),
             deleted: BTreeSet::new(),
         }
+    }
+
+    /// Whether the file of log starts is known to have an entry for this log.
+    pub(super) fn has_log_start(&self, name: &TopicPartition) -> bool {
+        self.log_starts.says(name, |offset| offset.is_some())
     }
 
     /// Lowers one log's recovery point. Writes only where it is higher.
@@ -113,6 +129,18 @@ impl Checkpoints {
             && self.recovery_points.says(name, |offset| offset <= Some(log.verified_to()))
             && self.log_starts.says(name, |offset| offset == log.log_start_to_checkpoint())
             && self.compacted_to.says(name, |offset| offset <= Some(log.compacted_to()))
+    }
+
+    /// Makes the checkpoints true of a log that was truncated, without a write. Returns whether that has worked. A start
+    /// after a crash then verifies and compacts all logs of the directory from their beginning.
+    pub(super) fn withdraw(&mut self, disk: &dyn Disk, name: &TopicPartition, log: &Log) -> bool {
+        // An older start is harmless, unless records below the present one may have no remote copy.
+        let is_start_true = self.log_starts.read(disk).is_ok_and(|starts| match log.config().is_tiered {
+            true => starts.get(name) == log.log_start_to_checkpoint(),
+            false => starts.get(name) <= Some(log.log_start_offset()),
+        });
+        is_start_true
+            && self.recovery_points.remove(disk).and_then(|()| self.compacted_to.remove(disk)).is_ok()
     }
 
     /// Removes the entries of logs that are gone. Writes only where there are some.

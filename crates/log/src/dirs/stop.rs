@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::checkpoints::Checkpoints;
 use super::{LogDirectory, LogDirs, Replica, in_parallel};
 use crate::checkpoint::OffsetTable;
 use crate::error::StorageError;
@@ -18,6 +19,21 @@ impl LogDirs {
     pub fn checkpoint_offsets(&self) -> Result<(), StorageError> {
         for directory in self.online() {
             self.on(directory, self.write_checkpoints(directory))?;
+        }
+        Ok(())
+    }
+
+    /// Writes down the log starts of the directories that have one of these logs, unless they are unchanged.
+    ///
+    /// # Errors
+    /// The first directory's that cannot be written.
+    pub fn checkpoint_starts_of(&self, logs: &[Arc<Log>]) -> Result<(), StorageError> {
+        for directory in self.online().filter(|it| logs.iter().any(|log| log.dir().starts_with(it.path()))) {
+            let mut checkpoints = directory.checkpoints();
+            let starts = self.log_starts(directory, &checkpoints);
+            let written = checkpoints.log_starts.write_if_changed(&*self.disk, starts);
+            drop(checkpoints);
+            self.on(directory, written)?;
         }
         Ok(())
     }
@@ -41,8 +57,8 @@ impl LogDirs {
     }
 
     /// Writes down from where on a log is to be recovered, after it was cut: what is appended behind the cut
-    /// was never looked at, whatever the checkpoint says so far. Where that cannot be written, the log is
-    /// [given up](Self::give_up).
+    /// was never looked at, whatever the checkpoint says so far. A full disk drops the checkpoint instead. Where that
+    /// fails too, the log is [given up](Self::give_up).
     ///
     /// # Errors
     /// Why it could not be written: the directory may have been offline before.
@@ -55,8 +71,11 @@ impl LogDirs {
         let name = dir.file_name().and_then(|name| TopicPartition::parse(name.to_str()?));
         let written = match directory.error() {
             Some(error) => Err(error),
-            None if name.is_some_and(|name| directory.checkpoints().hold_for(&name, log)) => Ok(()),
-            None => self.on(directory, self.write_checkpoints(directory)),
+            None if name.as_ref().is_some_and(|name| directory.checkpoints().hold_for(name, log)) => Ok(()),
+            None => self.on(directory, self.write_checkpoints(directory)).or_else(|error| {
+                let is_withdrawn = |name| directory.checkpoints().withdraw(&*self.disk, &name, log);
+                if error.is_full() && name.is_some_and(is_withdrawn) { Ok(()) } else { Err(error) }
+            }),
         };
         written.inspect_err(|error| self.give_up(log, error))
     }
@@ -151,18 +170,27 @@ impl LogDirs {
     /// Writes even if nothing changed, so that an idle directory notices a failed disk.
     pub(super) fn write_checkpoints(&self, directory: &Arc<LogDirectory>) -> Result<(), StorageError> {
         let mut checkpoints = directory.checkpoints();
-        let (mut recovery_points, mut log_starts) = (OffsetTable::default(), OffsetTable::default());
-        self.visit_logs(directory, |name, log| {
-            recovery_points.insert(&name.topic, name.partition, log.verified_to());
-            if let Some(offset) = log.log_start_to_checkpoint() {
-                log_starts.insert(&name.topic, name.partition, offset);
-            }
-        });
+        let recovery_points = self.offsets_in(directory, |log| Some(log.verified_to()));
+        let log_starts = self.log_starts(directory, &checkpoints);
         checkpoints.recovery_points.write(&*self.disk, recovery_points)?;
         checkpoints.log_starts.write(&*self.disk, log_starts)?;
         checkpoints.forget_deleted(&*self.disk)?;
         drop(checkpoints);
         self.write_compacted_to(directory)
+    }
+
+    /// Returns the log starts to write down. One leaves the file only once the segments below it are gone for good.
+    fn log_starts(&self, directory: &Arc<LogDirectory>, written: &Checkpoints) -> OffsetTable {
+        let mut starts = OffsetTable::default();
+        self.visit_logs(directory, |name, log| {
+            let may_return = || written.has_log_start(name) && self.disk.sync_dir(&log.dir()).is_err();
+            if let Some(offset) =
+                log.log_start_to_checkpoint().or_else(|| may_return().then(|| log.log_start_offset()))
+            {
+                starts.insert(&name.topic, name.partition, offset);
+            }
+        });
+        starts
     }
 
     fn write_high_watermarks(&self, directory: &Arc<LogDirectory>) -> Result<(), StorageError> {

@@ -72,6 +72,11 @@ pub fn marker_key(cluster_id: &str) -> String {
     format!("{cluster_id}/klamm-store")
 }
 
+/// Returns the folder of relay replication, whose name no partition's folder can have.
+pub fn relay_folder(cluster_id: &str) -> String {
+    format!("{cluster_id}/klamm-relay")
+}
+
 /// Returns the folder of a partition. A long topic name is shortened to fit file systems.
 pub fn partition_folder(cluster_id: &str, topic: &str, partition: i32, topic_id: Uuid) -> String {
     format!("{cluster_id}/{topic:.200}-{partition}-{topic_id}")

@@ -10,16 +10,17 @@ use std::fmt::Display;
 use std::future::Future;
 use std::ops::Range;
 use std::pin::Pin;
+use std::sync::Arc;
 
 pub use crate::names::RemoteFile;
 pub use bytes::Bytes;
 pub use layout::{
-    SegmentObjects, marker_key, parse_partition_folder, parse_segment_folder, partition_folder,
+    SegmentObjects, marker_key, parse_partition_folder, parse_segment_folder, partition_folder, relay_folder,
     segment_folder,
 };
 pub use reader::{Block, BlockSource, RemoteBatches, SegmentReader};
 
-/// The store's answer to a request. It comes within a bounded time.
+/// The store's answer to a request. It comes within a bounded time. The request is under way before this is polled.
 pub type StoreReply<T> = Pin<Box<dyn Future<Output = Result<T, StoreError>> + Send>>;
 
 /// An object store. Keys are paths with `/` between their parts. It is displayed as its address, without
@@ -36,6 +37,12 @@ pub trait RemoteStore: Display + Send + Sync {
 
     /// Removes all objects below a folder. A folder that does not exist is no error.
     fn remove_folder(&self, folder: &str) -> StoreReply<()>;
+
+    /// Returns the same store for requests that producers wait for; `None` if this one suits them. The caller checks
+    /// the bytes itself, and gives a request up by dropping its reply. This may wait for the disk.
+    fn prompt(&self) -> Option<Arc<dyn RemoteStore>> {
+        None
+    }
 }
 
 /// Why the store did not give or take something.

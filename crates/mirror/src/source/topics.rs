@@ -241,6 +241,8 @@ impl Topics {
                 && !it.is_sensitive
                 && it.source != ConfigSource::StaticBroker
                 && self.flow.topic_configs.allows(&it.name)
+                // A target without racks or a store would refuse the topic.
+                && it.name != "klamm.replication.relay"
         });
         entries.into_iter().map(|it| {
             (it.name, it.value.filter(|_| self.copies_defaults || it.source != ConfigSource::Default))

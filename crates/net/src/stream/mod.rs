@@ -29,14 +29,26 @@ pub enum Stream {
 }
 
 /// Ends a connection from another thread than the one that serves it, which may be stuck.
-pub struct Cutter(pub(crate) Weak<dyn AsFd + Send + Sync>);
+#[derive(Clone)]
+pub struct Cutter(Arc<dyn Fn() + Send + Sync>);
 
 impl Cutter {
+    /// Returns the cutter of a connection that is no kernel socket.
+    pub fn new(cut: impl Fn() + Send + Sync + 'static) -> Self {
+        Self(Arc::new(cut))
+    }
+
+    pub(crate) fn of_socket(socket: Weak<impl AsFd + Send + Sync + 'static>) -> Self {
+        Self::new(move || {
+            if let Some(socket) = socket.upgrade() {
+                let _ = rustix::net::shutdown(socket.as_fd(), rustix::net::Shutdown::Both);
+            }
+        })
+    }
+
     /// Shows the peer the end of the connection. Does nothing if it has ended already.
     pub fn cut(&self) {
-        if let Some(socket) = self.0.upgrade() {
-            let _ = rustix::net::shutdown(socket.as_fd(), rustix::net::Shutdown::Both);
-        }
+        (self.0)();
     }
 }
 
@@ -44,7 +56,7 @@ impl Stream {
     /// Returns a cutter for a kernel socket. For TLS, take it before the handshake.
     pub fn cutter(&self) -> Option<Cutter> {
         let Stream::Tcp(socket) = self else { return None };
-        Some(Cutter(Arc::<TcpStream>::downgrade(socket)))
+        Some(Cutter::of_socket(Arc::downgrade(socket)))
     }
 
     /// Reads into `buffer`; 0 means that the peer will send no more.

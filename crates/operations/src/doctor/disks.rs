@@ -7,7 +7,7 @@ use klamm_client::LogDir;
 use klamm_client::schedule::INBOX_SUFFIX;
 
 use super::Severity::{Critical, Warning};
-use super::{Finding, Patient, Report, growth, log_directories, topic_option};
+use super::{Finding, Patient, Report, growth, log_directories, relay, topic_option};
 use crate::nodes::{self, Certificate, Disk};
 use crate::time::{format_time, now_ms, shown_duration};
 use crate::units::shown_bytes;
@@ -83,6 +83,7 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
     let known: Vec<_> = conditions.values().filter_map(|answer| answer.known()).collect();
     report.findings.extend(growth::judge_producer_ids(&known));
     report.findings.extend(growth::judge_compactions(&known));
+    report.findings.extend(relay::judge(&known));
     Ok(report)
 }
 

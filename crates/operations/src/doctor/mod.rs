@@ -10,6 +10,7 @@ mod groups;
 mod growth;
 mod operations;
 mod partitions;
+mod relay;
 mod schedules;
 mod settings;
 mod skew;
@@ -70,7 +71,7 @@ pub const CHECKS: [&str; 31] = [
 ];
 
 /// The type of [`CHECKS`] is released, so later checks stand here.
-const LATER_CHECKS: [&str; 14] = [
+const LATER_CHECKS: [&str; 15] = [
     "group-ahead",
     "broker-draining",
     "broker-maintenance",
@@ -84,6 +85,7 @@ const LATER_CHECKS: [&str; 14] = [
     "inbox-dead-letters",
     "producer-ids",
     "compaction-waits",
+    "relay-fails",
     "capture-gap",
 ];
 

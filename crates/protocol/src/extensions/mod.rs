@@ -10,6 +10,7 @@
 //! | [`AlterScramKeysRequest`] | stores such keys, for a restore | Alter on the cluster |
 //! | [`HoldCommitsRequest`] | delays the commits of transactions for a moment, so that a backup finds a cut between them | Alter on the cluster |
 //! | [`ReportHealthRequest`] | tells the controller that a broker or its disks are sick, and learns what it has decided | ClusterAction on the cluster |
+//! | [`RelayPointersRequest`] | waits for the objects in which a leader has relayed records to this follower | ClusterAction on the cluster |
 //!
 //! A node offers them in ApiVersions, but only to a client whose software is named [`SOFTWARE_NAME`]. So other
 //! clients, tools and nodes get the answer that Apache Kafka gives. A client that is offered no extension uses
@@ -38,6 +39,8 @@ pub mod facts {
     pub const PARTITIONS: &str = "partitions";
     /// The traffic of the busiest users and client ids.
     pub const CLIENTS: &str = "clients";
+    /// The bytes of each topic between racks, and the relay's requests to the store.
+    pub const RACKS: &str = "racks";
     /// The node's troubles, disks and certificates.
     pub const CONDITION: &str = "condition";
     /// The status of the balancer beside this broker; `null` if none runs there.

@@ -18,7 +18,7 @@ fn leader(isr: &[i32]) -> Leader {
 
 fn fetch(replica_id: i32, fetch_offset: i64) -> FollowerFetch {
     let broker_epoch = 100 + i64::from(replica_id);
-    FollowerFetch { replica_id, broker_epoch, fetch_offset, log_start_offset: 0 }
+    FollowerFetch { replica_id, broker_epoch, fetch_offset, log_start_offset: 0, offered_end_offset: None }
 }
 
 fn advance(high_watermark: i64) -> LeaderStep {

@@ -309,6 +309,7 @@ impl Network {
             broker.awaited = (number, now_ms + FETCH_MS_MAX);
             let last_epoch = broker.log.last().map_or(-1, |(epoch, _)| *epoch);
             let fetch = FollowerFetch {
+                offered_end_offset: None,
                 replica_id: id,
                 broker_epoch: broker.epoch,
                 fetch_offset: broker.end(),

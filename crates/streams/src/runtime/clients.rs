@@ -112,6 +112,8 @@ impl StreamsConfig {
         (config.group_id, config.group_instance_id) = (None, None);
         (config.enable_auto_commit, config.allow_auto_create_topics) = (false, false);
         (config.enable_partition_eof, config.auto_offset_reset) = (true, AutoOffsetReset::None);
+        // A task asks the leaders for the ends that it restores up to. A global store relies on the consumer's.
+        config.set("enable.follower.eof", if role == "global" { "false" } else { "true" })?;
         if self.is_exactly_once() {
             config.isolation_level = IsolationLevel::ReadCommitted;
         }
@@ -129,6 +131,10 @@ impl StreamsConfig {
         let patience_ms = i32::try_from(self.task_timeout.as_millis()).unwrap_or(i32::MAX);
         config.delivery_timeout_ms = config.delivery_timeout_ms.max(patience_ms.into());
         self.apply(&["producer."], |name, value| config.set(name, value))?;
+        if !config.is_rack_aware() {
+            // The application's `client.rack` is meant for its consumers, and a producer would warn of it.
+            config.set("client.rack", "")?;
+        }
         config.client.client_id = format!("{thread}-producer");
         config.transactional_id = self.is_exactly_once().then(|| transactional_id.to_owned());
         Ok(config)

@@ -188,6 +188,16 @@ impl Topology {
         local.map(|(id, members)| (id as i32, members)).collect()
     }
 
+    /// Whether a task may read more than one partition, as that of a join does.
+    pub(crate) fn has_task_with_several_inputs(&self) -> bool {
+        let inputs = |member: &usize| match &self.nodes[*member].kind {
+            NodeKind::Source { topics: Topics::Names(names), .. } => names.len(),
+            NodeKind::Source { topics: Topics::Pattern(_), .. } => 2,
+            NodeKind::Processor { .. } | NodeKind::Sink { .. } => 0,
+        };
+        self.subtopologies().iter().any(|(_, members)| members.iter().map(inputs).sum::<usize>() > 1)
+    }
+
     /// Members of all global stores' sub-topologies.
     pub(crate) fn global_members(&self) -> Vec<usize> {
         let groups = self.groups().into_iter();

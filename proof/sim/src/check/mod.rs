@@ -5,13 +5,10 @@
 //! not flushed, where flushing was not asked for; from then on the model begins anew
 //! ([`Checks::forgive_losses`]), and what was under way counts for nothing.
 //!
-//! What Kafka's promises do not cover is not held against the broker:
+//! Nothing is promised in these cases:
 //! - After a power loss without flushing, anything unsynced may be gone.
-//! - After any crash, deletions of records since the last checkpoint of log start offsets may be undone, so a
-//!   reader whose place was deleted begins anywhere.
-//! - After any restart, an idempotent producer with several batches in flight may see one of them twice,
-//!   because a snapshot of producers' state has the last batch only. With one request in flight there is no
-//!   duplicate.
+//! - A crash may undo a deletion of records that was not acknowledged yet, so a reader whose place it had deleted
+//!   begins anywhere.
 //! - Without flushing, a schedule for a cluster has either one power loss of one node, or kills: a broker
 //!   that did not stop in order counts as one that may have lost records.
 //! - A reader that begins at an offset without an epoch may be sent back once by a leader that was succeeded
@@ -60,7 +57,7 @@ use partition::Partition;
 pub(crate) use partition::{Promise, Reading, Stamp};
 use pipeline::Pipeline;
 pub(crate) use pipeline::{EMPTY_TALLY, Visible, key_of, tally};
-pub(crate) use replicas::differences;
+pub(crate) use replicas::{differences, read_file};
 use shares::Shares;
 pub(crate) use transactions::Holder;
 use transactions::Transactions;
@@ -156,15 +153,13 @@ impl Checks {
         }
     }
 
-    /// A broker's process is gone, and with it what it never writes: as in Kafka, deletions of records since
-    /// the last checkpoint of the logs' beginnings.
+    /// A broker's process is gone.
     pub(crate) fn process_ended(&self, node: usize, disk: &SimulatedDisk) {
         let mut state = self.0.lock();
         let voter = name(Party::Node(node));
         state.trace.judge(&voter, state.leaders.check_vote_stored(&voter, disk));
         state.life += 1;
         state.nodes.ended(node);
-        state.partitions.values_mut().for_each(Partition::process_ended);
     }
 
     /// A machine lost its power: offsets of which nobody was told may be missing in its logs.
@@ -212,7 +207,7 @@ impl Checks {
             return;
         }
         if state.life != reading.life {
-            (reading.from, reading.life, reading.has_outlived_one) = (0, state.life, true);
+            (reading.life, reading.has_outlived_one) = (state.life, true);
         }
         if reading.has_outlived_one {
             let next = reading.next.unwrap_or_default();
@@ -239,17 +234,9 @@ impl Checks {
         self.0.lock().partition(partition).delete_requested(before);
     }
 
-    /// The number of the broker's process.
-    pub(crate) fn life(&self) -> u32 {
-        self.0.lock().life
-    }
-
-    /// Records below this are gone, as long as the process lives that was asked to delete them.
-    pub(crate) fn deleted(&self, partition: &TopicPartition, low: i64, life: u32) {
-        let mut state = self.0.lock();
-        if state.life == life {
-            state.partition(partition).deleted(low);
-        }
+    /// Records below this are gone for good.
+    pub(crate) fn deleted(&self, partition: &TopicPartition, low: i64) {
+        self.0.lock().partition(partition).deleted(low);
     }
 
     /// A random offset that was readable at some time.

@@ -38,9 +38,6 @@ impl fmt::Display for Stamp {
 pub(crate) enum Promise {
     /// Nothing about order and number.
     None,
-    /// Once and in order, unless the broker is restarted while several batches are unanswered: of these,
-    /// Kafka's snapshots of producers' state keep the last alone, and a retry of another is not recognised.
-    OnceWhileUp,
     /// Once and in order.
     Once,
 }
@@ -52,13 +49,13 @@ pub(crate) struct Reading {
     pub(crate) era: u32,
     /// The offset that it must get next; none before it knows.
     pub(crate) next: Option<i64>,
-    /// What is below this was gone before it began, as long as the broker's process of then lives.
+    /// What is below this was gone before it began.
     pub(crate) from: i64,
-    /// That process.
+    /// The broker's process when it last read.
     pub(crate) life: u32,
     /// A process ended while it read. What that one had said, that the place is deleted, may be heard long
-    /// after, behind records that were fetched before; the next one may have forgotten the deletion, and have
-    /// the reader begin again.
+    /// after, behind records that were fetched before; the next one may have lost a deletion that was not acknowledged
+    /// yet, and have the reader begin again.
     pub(crate) has_outlived_one: bool,
     /// The reader begins anywhere: whoever is asked may not know of its place.
     pub(crate) may_begin_again: bool,
@@ -69,7 +66,6 @@ pub(crate) struct Reading {
 pub(super) struct Partition {
     /// Everything that was ever sent here, and what holds for it.
     sent: BTreeMap<Stamp, Promise>,
-    unacknowledged: BTreeSet<Stamp>,
     /// What the broker has said is here.
     at: BTreeMap<i64, Stamp>,
     /// Where the records of idempotent producers are.
@@ -86,11 +82,9 @@ pub(super) struct Partition {
 impl Partition {
     pub(super) fn sent(&mut self, stamp: Stamp, promise: Promise) {
         self.sent.insert(stamp, promise);
-        self.unacknowledged.insert(stamp);
     }
 
     pub(super) fn acknowledged(&mut self, offset: i64, stamp: Stamp) -> Result<(), String> {
-        self.unacknowledged.remove(&stamp);
         self.holds(offset, stamp)
     }
 
@@ -103,21 +97,12 @@ impl Partition {
         self.places.clear();
         self.skipped.clear();
         self.is_lossy = true;
+        // A log that was lost whole gives the deleted offsets to new records.
+        self.deleted = 0;
     }
 
     pub(super) fn power_lost(&mut self) {
         self.has_lost_power = true;
-    }
-
-    pub(super) fn process_ended(&mut self) {
-        self.deleted = 0;
-        for stamp in &self.unacknowledged {
-            self.sent.entry(*stamp).and_modify(|promise| {
-                if *promise == Promise::OnceWhileUp {
-                    *promise = Promise::None;
-                }
-            });
-        }
     }
 
     /// A record is at an offset.

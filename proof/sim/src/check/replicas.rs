@@ -2,7 +2,7 @@
 //!
 //! What is below a log's start is not compared: where records were deleted, the leader no longer knows in
 //! which epochs they were, and tells a follower to cut its log at its own start. So a follower may keep what
-//! was never committed there, in Kafka as well; nobody can read it.
+//! was never committed there; nobody can read it.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -97,7 +97,7 @@ fn log_start(disk: &SimulatedDisk, dir: &Path) -> io::Result<i64> {
     Ok(start.unwrap_or(0))
 }
 
-pub(super) fn read_file(disk: &SimulatedDisk, path: &Path) -> io::Result<Vec<u8>> {
+pub(crate) fn read_file(disk: &SimulatedDisk, path: &Path) -> io::Result<Vec<u8>> {
     let file = disk.open(path, Access::Read)?;
     let mut bytes = vec![0; file.size()? as usize];
     read_exact_at(&*file, &mut bytes, 0)?;

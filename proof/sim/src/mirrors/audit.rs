@@ -125,7 +125,7 @@ impl Log {
         self.values.get(&record.offset) == Some(&record.value)
     }
 
-    /// As in Kafka, a restart may bring deleted records back, so the starts may differ.
+    /// A crash undoes a deletion that was not acknowledged yet, which a mirror may have copied. So the starts may differ.
     fn equals(&self, other: &Self) -> bool {
         let start = self.start.max(other.start);
         self.is_in_sync

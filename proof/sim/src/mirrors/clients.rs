@@ -18,7 +18,7 @@ use tokio::time::sleep;
 use super::Failure;
 use crate::check::Counts;
 use crate::clock::START_MS;
-use crate::network::{Host, Net, Party};
+use crate::network::{Host, Net};
 use crate::random::Dice;
 use crate::shape::broker_address;
 
@@ -86,7 +86,7 @@ impl Clients {
     }
 
     pub(super) fn network(&self, name: &str) -> Arc<dyn Network> {
-        Arc::new(Host { net: self.net.clone(), name: name.to_owned(), party: Party::Client, process: None })
+        Arc::new(Host::of_client(self.net.clone(), name))
     }
 
     pub(super) fn admin(&self, side: usize) -> Result<Admin, Failure> {

@@ -9,6 +9,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use klamm_log::disk::simulated::Descriptor;
+use klamm_net::Cutter;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep};
@@ -80,12 +82,23 @@ pub(super) struct End {
     process: Option<Arc<Process>>,
     net: Net,
     arrival: Pin<Box<Sleep>>,
+    descriptor: Option<Descriptor>,
 }
 
 impl End {
     pub(super) fn new(link: Arc<Mutex<Link>>, side: usize, process: Option<Arc<Process>>, net: Net) -> Self {
         let arrival = Box::pin(tokio::time::sleep(Duration::ZERO));
-        Self { link, side, process, net, arrival }
+        Self { link, side, process, net, arrival, descriptor: None }
+    }
+
+    pub(super) fn holding(mut self, descriptor: Option<Descriptor>) -> Self {
+        self.descriptor = descriptor;
+        self
+    }
+
+    pub(super) fn cutter(&self) -> Cutter {
+        let link = Arc::downgrade(&self.link);
+        Cutter::new(move || link.upgrade().into_iter().for_each(|link| link.lock().cut(Cut::Reset)))
     }
 }
 

@@ -5,6 +5,7 @@
 //! virtual time.
 
 mod link;
+mod name_server;
 mod wide_area;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -15,6 +16,8 @@ use std::sync::Arc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
+use klamm_log::disk::simulated::{Descriptor, SimulatedDisk};
+use klamm_net::resolver::Resolver;
 use klamm_net::{Accepted, BoxFuture, Listener, Network, Stream};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -26,6 +29,7 @@ use crate::shape::name;
 use crate::tap::Tap;
 use crate::trace::Trace;
 use link::{End, Link};
+pub(crate) use name_server::{LookUps, NameServer};
 pub(crate) use wide_area::MIRROR;
 use wide_area::WideArea;
 
@@ -53,6 +57,8 @@ struct State {
     /// Single clients that are blocked in both directions, by name.
     cut_off: BTreeSet<String>,
     wide_area: Option<WideArea>,
+    /// The connections of a storm, on which nothing is ever sent.
+    idle: Vec<Stream>,
 }
 
 /// How the network behaves now.
@@ -83,7 +89,7 @@ pub(crate) enum Cut {
 struct Waiting {
     party: Party,
     process: Option<Arc<Process>>,
-    accepted: VecDeque<Accepted>,
+    accepted: VecDeque<(SocketAddr, End)>,
     waker: Option<Waker>,
 }
 
@@ -105,6 +111,7 @@ impl Net {
             rejected: BTreeSet::new(),
             cut_off: BTreeSet::new(),
             wide_area: None,
+            idle: Vec::new(),
         })))
     }
 
@@ -140,7 +147,17 @@ impl Net {
         let mut state = self.0.lock();
         (state.blocked, state.unreachable, state.rejected) = Default::default();
         state.weather = Weather::FAIR;
+        state.idle.clear();
         state.wake_links();
+    }
+
+    /// Opens so many connections to a port, and keeps them until the next healing.
+    pub(crate) fn storm(&self, address: SocketAddr, connections: u64) {
+        let host = Host::of_client(self.clone(), "storm");
+        for _ in 0..connections {
+            let opened = self.connect(address, &host, None);
+            self.0.lock().idle.extend(opened);
+        }
     }
 
     /// Holds back everything from and to a client, or lets it through again.
@@ -194,7 +211,7 @@ impl Net {
     }
 
     async fn dial_to(&self, address: SocketAddr, host: &Host) -> io::Result<Stream> {
-        let from = &host.name;
+        let descriptor = host.descriptors.as_ref().map(SimulatedDisk::take_descriptor).transpose()?;
         let delay_ms = self.0.lock().delay_ms();
         tokio::time::sleep(Duration::from_millis(delay_ms)).await;
         if self.0.lock().weather.is_deaf {
@@ -203,7 +220,16 @@ impl Net {
         while self.0.lock().is_unreachable(host, address) {
             tokio::time::sleep(DIAL_AGAIN).await;
         }
-        let mut state = self.0.lock();
+        self.connect(address, host, descriptor)
+    }
+
+    fn connect(
+        &self,
+        address: SocketAddr,
+        host: &Host,
+        descriptor: Option<Descriptor>,
+    ) -> io::Result<Stream> {
+        let (from, mut state) = (&host.name, self.0.lock());
         let id = state.next_id;
         let Some(party) = state.listeners.get(&address).map(|waiting| waiting.party) else {
             return Err(io::ErrorKind::ConnectionRefused.into());
@@ -212,14 +238,14 @@ impl Net {
             return Err(io::ErrorKind::ConnectionRefused.into());
         }
         let link = Arc::new(Mutex::new(Link::new(id, [from.clone(), name(party)], [host.party, party])));
-        let near = End::new(link.clone(), 0, host.process.clone(), self.clone());
+        let near = End::new(link.clone(), 0, host.process.clone(), self.clone()).holding(descriptor);
         let Some(waiting) = state.listeners.get_mut(&address) else {
             drop(state);
             return Err(io::ErrorKind::ConnectionRefused.into());
         };
         let far = End::new(link.clone(), 1, waiting.process.clone(), self.clone());
         let peer = SocketAddr::from(([10, 0, 1, (id % 250) as u8], 10_000 + (id % 50_000) as u16));
-        waiting.accepted.push_back(Accepted::new(peer, Stream::Other(Box::new(far))));
+        waiting.accepted.push_back((peer, far));
         let waker = waiting.waker.take();
         state.next_id += 1;
         state.links.push((id, link));
@@ -285,6 +311,23 @@ pub(crate) struct Host {
     pub(crate) party: Party,
     /// The process that it is, where it can die.
     pub(crate) process: Option<Arc<Process>>,
+    /// The disk whose descriptors its sockets take, if they take any.
+    pub(crate) descriptors: Option<SimulatedDisk>,
+    /// `None` if its look-ups never go wrong.
+    pub(crate) resolver: Option<Arc<Resolver>>,
+}
+
+impl Host {
+    pub(crate) fn of_client(net: Net, name: &str) -> Self {
+        Self {
+            net,
+            name: name.to_owned(),
+            party: Party::Client,
+            process: None,
+            descriptors: None,
+            resolver: None,
+        }
+    }
 }
 
 impl Network for Host {
@@ -298,7 +341,8 @@ impl Network for Host {
             let (party, accepted) = (self.party, VecDeque::new());
             let waiting = Waiting { party, process: process.clone(), accepted, waker: None };
             state.listeners.insert(address, waiting);
-            Ok(Box::new(Ear { net: self.net.clone(), address, process }) as Box<dyn Listener>)
+            let descriptors = self.descriptors.clone();
+            Ok(Box::new(Ear { net: self.net.clone(), address, process, descriptors }) as Box<dyn Listener>)
         })
     }
 
@@ -309,7 +353,11 @@ impl Network for Host {
 
     fn dial<'a>(&'a self, host: &'a str, port: u16) -> BoxFuture<'a, io::Result<Stream>> {
         Box::pin(async move {
-            let address = self.resolve(host, port).await?[0];
+            let mut address = match &self.resolver {
+                Some(resolver) => resolver.addresses(host).await?[0],
+                None => self.resolve(host, port).await?[0],
+            };
+            address.set_port(port);
             self.net.dial_to(address, self).await
         })
     }
@@ -320,6 +368,7 @@ struct Ear {
     net: Net,
     address: SocketAddr,
     process: Option<Arc<Process>>,
+    descriptors: Option<SimulatedDisk>,
 }
 
 impl Listener for Ear {
@@ -327,8 +376,13 @@ impl Listener for Ear {
         Box::pin(poll_fn(|cx| {
             let mut state = self.net.0.lock();
             let Some(waiting) = state.listeners.get_mut(&self.address) else { return Poll::Pending };
+            let descriptors = self.descriptors.as_ref().filter(|_| !waiting.accepted.is_empty());
+            let descriptor = descriptors.map(SimulatedDisk::take_descriptor).transpose()?;
             match waiting.accepted.pop_front() {
-                Some(accepted) => Poll::Ready(Ok(accepted)),
+                Some((peer, end)) => {
+                    let (cutter, stream) = (end.cutter(), Stream::Other(Box::new(end.holding(descriptor))));
+                    Poll::Ready(Ok(Accepted::with_cutter(peer, stream, cutter)))
+                }
                 None => {
                     waiting.waker = Some(cx.waker().clone());
                     Poll::Pending

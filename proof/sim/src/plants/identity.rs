@@ -17,6 +17,7 @@ use crate::shape::LOG_DIRS;
 impl Plants {
     /// Changes the disk before a node starts.
     pub(crate) fn before_start(&self, disk: &SimulatedDisk) {
+        LOG_DIRS.iter().for_each(|directory| self.rewrite_journal(disk, Path::new(directory)));
         if self.is(Plant::LogStartGuessed) {
             LOG_DIRS.iter().for_each(|directory| guess_log_starts(disk, Path::new(directory)));
         }

@@ -8,8 +8,10 @@ mod clients;
 mod disk;
 mod groups;
 mod identity;
+mod journal;
 mod mirrors;
 mod queues;
+mod relay;
 mod remedies;
 mod rewrite;
 mod store;
@@ -62,6 +64,7 @@ pub(crate) struct Plants {
     first_answers: Arc<Mutex<BTreeMap<Vec<u8>, Vec<u8>>>>,
     /// The brokers that have prepared a hand-over.
     once_sick: Arc<Mutex<BTreeSet<i32>>>,
+    relayed: Arc<Mutex<relay::Relayed>>,
 }
 
 impl Plants {
@@ -76,6 +79,7 @@ impl Plants {
             producer_epochs: Arc::default(),
             first_answers: Arc::default(),
             once_sick: Arc::default(),
+            relayed: Arc::default(),
         }
     }
 
@@ -84,6 +88,7 @@ impl Plants {
         let settings: &[&str] = match self.plant {
             Some(Plant::UncleanElection) => &["unclean.leader.election.enable=true"],
             Some(Plant::MinIsrIgnored) => &["min.insync.replicas=1"],
+            Some(Plant::ConnectionsUnbounded) => &["max.connections=100000"],
             Some(Plant::AclIgnored) => &["super.users=User:ANONYMOUS"],
             Some(Plant::TombstoneMissed) => &["klamm.log.cleaner.wait.for.replicas=false"],
             _ => &[],

@@ -1,6 +1,6 @@
 //! Changing messages and record batches on their way.
 
-use klamm_protocol::extensions::ReportHealthRequest;
+use klamm_protocol::extensions::{RelayPointersResponse, ReportHealthRequest};
 use klamm_protocol::{Decode, Encode, Reader, Records, Writer, messages};
 use klamm_records::BatchHeader;
 
@@ -80,6 +80,7 @@ readable!(
     BrokerHeartbeatRequest
 );
 readable!(@ ReportHealthRequest, ReportHealthRequest, ReportHealthRequest);
+readable!(@ RelayPointersResponse, RelayPointersResponse<'_>, RelayPointersResponse<'a>);
 
 /// Another last byte, and the checksum that goes with it.
 pub(super) fn alter(records: &mut Option<Records<'_>>) {

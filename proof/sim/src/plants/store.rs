@@ -3,6 +3,7 @@
 use klamm_log::remote::Bytes;
 
 use super::{Plant, Plants};
+use crate::store::RELAY_FOLDER;
 
 /// The last byte of the producer id in a transaction index's first entry.
 const PRODUCER_ID_END: usize = 9;
@@ -10,6 +11,10 @@ const PRODUCER_ID_END: usize = 9;
 impl Plants {
     /// Returns the content that an upload leaves in the store.
     pub(crate) fn stored(&self, key: &str, content: Bytes) -> Option<Bytes> {
+        if key.contains(RELAY_FOLDER) {
+            self.note_relayed(key, &content);
+            return Some(content);
+        }
         if key.ends_with(".txnindex") && self.is(Plant::RemoteAbortForgotten) {
             let mut changed = content.to_vec();
             changed[PRODUCER_ID_END] ^= 0x55;

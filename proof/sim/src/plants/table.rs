@@ -48,6 +48,8 @@ plants! {
         "a flush returns before the records are durable";
     JournalNotSynced, "journal-not-synced", Records, One, Power,
         "the sync of the journal does nothing";
+    JournalReusedEarly, "journal-reused-early", Records, One, Power,
+        "a file of the journal is used again before its logs are synced";
     LostName, "lost-name", Records, One, Power,
         "a new segment is flushed and its folder is not";
     FlushIgnored, "flush-ignored", Records, One, Power,
@@ -196,6 +198,12 @@ plants! {
         "a leader steps down for a follower that lacks acknowledged records";
     FullReplicaUntold, "full-replica-untold", Remedies, Separate, Sick,
         "a replica on a full disk does not learn of deleted records";
+    ConnectionsUnbounded, "connections-unbounded", Records, One, Storm,
+        "connections take the descriptors of the logs";
+    OtherObjectTaken, "other-object-taken", Relay, Three, Calm,
+        "a follower appends the bytes of another object";
+    OldEpochRelayed, "old-epoch-relayed", Relay, Three, Failover,
+        "a follower appends what a leader of an earlier epoch has relayed";
 }
 
 impl Plant {

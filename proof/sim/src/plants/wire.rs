@@ -148,6 +148,7 @@ impl Plants {
         self.on_mirror_response(call, body);
         self.on_queue_response(call, body);
         self.on_remedy_response(call, body);
+        self.on_relay_response(call, body);
         if !call.is_from_node {
             self.on_response_to_client(call, body);
         }

@@ -111,6 +111,9 @@ impl Run {
         let (began, began_ms, before) = (Instant::now(), trace.now_ms(), self.image()?);
         self.cluster.set_fair(false);
         self.strike(trial).await?;
+        if trial.fault == Fault::Moves {
+            pulse.move_leaders_until(began + SECOND_FAULT);
+        }
         self.cluster.until(began + BRIEF_END).await?;
         if trial.is_brief {
             self.cluster.heal();
@@ -134,7 +137,8 @@ impl Run {
         self.cluster.calm_down().await?;
         // The deleted records were acknowledged long before.
         let lost = pulse.finish(began_ms - 1000).await?;
-        Ok(Score { served_seconds, copies, elections: leader_epochs(&after) - leader_epochs(&before), lost })
+        let elections = leader_epochs(&after) - leader_epochs(&before);
+        Ok(Score { served_seconds, copies, elections, quorum_epoch: after.provenance.last_epoch, lost })
     }
 
     async fn strike(&mut self, trial: &Trial) -> Result<(), String> {
@@ -144,6 +148,7 @@ impl Run {
             match trial.fault {
                 Fault::Sick(sickness) => self.cluster.sicken(victim, sickness),
                 Fault::Killed => self.cluster.kill(victim, Crash::Process, Some(Cut::Reset), DOWN_MS).await,
+                Fault::Moves => {}
                 Fault::Rejected => {
                     self.workload
                         .net

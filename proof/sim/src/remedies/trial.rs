@@ -8,6 +8,8 @@ use crate::workload::pulse::{Lost, PARTITIONS};
 
 /// A hand-over costs each partition up to so many seconds, in which a run without one may be served.
 const HAND_OVER_SECONDS: usize = 2;
+/// The longest time for which a candidate waits for votes.
+const ELECTION_ROUND_SECONDS: usize = 2;
 
 /// One sick disk among healthy ones costs each partition no more seconds.
 const LONE_DISK_SECONDS: usize = 5;
@@ -21,6 +23,8 @@ pub(super) enum Fault {
     Killed,
     /// A firewall rejects connections from the controllers to the victims, and the controllers are restarted in turn.
     Rejected,
+    /// An operator elects other leaders and moves replicas, again and again.
+    Moves,
 }
 
 /// The end of a broker that is well, a while after the first fault.
@@ -51,20 +55,23 @@ pub(super) struct Score {
     pub(super) copies: usize,
     /// By how much the leader epochs have risen.
     pub(super) elections: i32,
+    /// The epoch of the metadata quorum at the end of the fault.
+    pub(super) quorum_epoch: i32,
     pub(super) lost: Lost,
 }
 
 impl Trial {
-    /// Two foci choose a lone fault that the even mix rarely gives.
+    /// Three foci choose a lone fault that the even mix rarely gives.
     pub(super) fn draw(seed: u64, shape: Shape, focus: Focus) -> Self {
         let dice = Dice::new(seed, "trial");
         let lone = match focus {
-            Focus::Stranded => Some(Sickness::OneWay),
-            Focus::Sick => Some(Sickness::Full),
+            Focus::Stranded => Some(Fault::Sick(Sickness::OneWay)),
+            Focus::Sick => Some(Fault::Sick(Sickness::Full)),
+            Focus::Failover => Some(Fault::Moves),
             _ => None,
         };
-        if let Some(sickness) = lone {
-            let (fault, victims) = (Fault::Sick(sickness), vec![*dice.pick(&shape.brokers())]);
+        if let Some(fault) = lone {
+            let victims = vec![*dice.pick(&shape.brokers())];
             return Self { fault, victims, is_shared: false, is_brief: false, second: None };
         }
         let sick = Fault::Sick(*dice.pick(&Sickness::ALL));
@@ -87,7 +94,7 @@ impl Trial {
     pub(super) fn switch(&self) -> &'static str {
         match self.fault {
             Fault::Sick(Sickness::CutOff | Sickness::Deaf) => "klamm.cut.off.detection.enable=false",
-            Fault::Sick(_) => "klamm.step.down.enable=false",
+            Fault::Sick(_) | Fault::Moves => "klamm.step.down.enable=false",
             Fault::Killed | Fault::Rejected => "klamm.dead.broker.detection.enable=false",
         }
     }
@@ -106,11 +113,19 @@ impl Trial {
         let is_standstill = sickness == Some(Sickness::Frozen) && !self.is_brief;
         // A disk that shows free bytes looks well until it has led, and so has refused a record of its own.
         let must_move_nothing = is_shared_by_disks && !is_standstill && sickness != Some(Sickness::Refusing);
-        // A leader that cannot serve its followers has failed, and `acks=1` promises nothing then.
-        let is_planned = self.second.is_none() && sickness.is_some_and(|it| !it.is_disabling());
+        // A leader that cannot reach its followers has failed, and `acks=1` promises nothing then.
+        let is_planned = self.second.is_none()
+            && sickness
+                .is_some_and(|it| !it.is_disabling() || it == Sickness::Frozen && self.victims.len() == 1);
         let is_lone_disk = self.victims.len() == 1
             && self.second.is_none()
             && sickness.is_some_and(|it| !it.is_of_network());
+        // If a majority needs a voter with a slow disk, its votes come about when a round ends. Chance then decides how
+        // many rounds the election of a controller takes.
+        let needs_slow_votes = sickness == Some(Sickness::Slow) && self.second.is_some();
+        let more_rounds =
+            if needs_slow_votes { (with.quorum_epoch - without.quorum_epoch).max(0) } else { 0 };
+        let allowed_seconds = HAND_OVER_SECONDS + more_rounds as usize * ELECTION_ROUND_SECONDS;
         let faults = [
             (
                 is_lone_disk
@@ -119,12 +134,16 @@ impl Trial {
             ),
             (with.lost.safe + without.lost.safe > 0, "records with acks=all are lost"),
             (
-                with.served_seconds + HAND_OVER_SECONDS * (PARTITIONS as usize) < without.served_seconds,
+                with.served_seconds + allowed_seconds * (PARTITIONS as usize) < without.served_seconds,
                 "the remedy costs writes",
             ),
             (with.copies < without.copies, "the remedy costs copies"),
             (must_move_nothing && with.elections > without.elections, "a fault of all disks moves leaders"),
             (is_planned && with.lost.hasty > without.lost.hasty, "a hand-over loses records with acks=1"),
+            (
+                self.fault == Fault::Moves && with.lost.hasty > 0,
+                "a planned election loses records with acks=1",
+            ),
         ];
         match faults.into_iter().find(|(is_so, _)| *is_so) {
             Some((_, fault)) => {

@@ -69,7 +69,12 @@ pub(crate) async fn create_topics(workload: &Workload, admin: &Admin) -> Result<
     let topic = |name: &&str| NewTopic {
         partitions: Some(PARTITIONS),
         replication_factor: Some(workload.shape.replicas() as i16),
-        configs: configs.clone().into_iter().chain(workload.tiered_topic()).collect(),
+        configs: configs
+            .clone()
+            .into_iter()
+            .chain(workload.tiered_topic())
+            .chain(workload.relayed_topic())
+            .collect(),
         ..NewTopic::new(*name)
     };
     let topics: Vec<_> = TOPICS.iter().map(topic).collect();
@@ -133,7 +138,6 @@ pub(super) async fn run(workload: Workload) {
 async fn delete_records(workload: &Workload, admin: &Admin) {
     let partition = workload.some_partition();
     let Some(before) = workload.checks.some_offset(&partition, workload.dice.next()) else { return };
-    let life = workload.checks.life();
     workload.checks.delete_requested(&partition, before);
     let deleted = admin.admin.delete_records(&BTreeMap::from([(partition.clone(), Some(before))])).await;
     let low = deleted.ok().and_then(|outcomes| outcomes.into_iter().next()?.1.ok());
@@ -141,7 +145,7 @@ async fn delete_records(workload: &Workload, admin: &Admin) {
     // A replica that is cut off keeps them, and whoever takes it for the leader may read them: the answer
     // waits for those that live.
     if let Some(low) = low.filter(|_| workload.shape == Shape::One) {
-        workload.checks.deleted(&partition, low, life);
+        workload.checks.deleted(&partition, low);
     }
 }
 

@@ -23,6 +23,7 @@ pub(super) async fn prepare(workload: &Workload, admin: &Admin) -> Result<(), St
         ("internal.segment.bytes", "300"),
         ("min.cleanable.dirty.ratio", "0.01"),
         ("file.delete.delay.ms", "1000"),
+        ("klamm.replication.relay", if workload.is_relayed { "true" } else { "false" }),
     ];
     admin.create(DELETING_TOPIC, workload.shape.replicas(), &settings).await
 }

@@ -1,5 +1,6 @@
 //! What clients do: produce, consume alone and in groups, and administer, all at once.
 
+mod abandoned;
 mod admin;
 mod balanced;
 mod committed;
@@ -14,6 +15,7 @@ mod phases;
 mod producers;
 pub(crate) mod pulse;
 mod readers;
+mod relay;
 mod remade;
 mod retained;
 mod retriers;
@@ -38,7 +40,7 @@ use tokio::task::{JoinHandle, spawn_local};
 
 use crate::check::Checks;
 use crate::names::{INPUT, MIGRATING_GROUP, OUTPUT, PARTITIONS, TOPICS, partitions};
-use crate::network::{Host, Net, Party};
+use crate::network::{Host, Net};
 use crate::random::Dice;
 use crate::shape::{Layout, Shape};
 use crate::store::Store;
@@ -69,10 +71,14 @@ pub(crate) struct Workload {
     pub(crate) checks: Checks,
     /// Where they note what they did.
     pub(crate) trace: Trace,
-    /// The remote store, if the topics are tiered.
+    /// The remote store, if the topics are tiered or relayed.
     pub(crate) store: Option<Store>,
     /// Whether only one node is cut off, and clients must outlast that without being replaced.
     pub(crate) is_stranded: bool,
+    /// Whether the brokers are in racks, and the topics are relayed.
+    pub(crate) is_relayed: bool,
+    /// Whether nothing but the store fails.
+    pub(crate) is_calm: bool,
     /// Whether somebody sets a broker's clock during the run.
     pub(crate) has_clock_jumps: bool,
     /// By how much the clients' pauses are lengthened.
@@ -148,6 +154,7 @@ fn clients(suite: Suite) -> &'static [Kind] {
             Operator,
             Deleter,
         ],
+        Suite::Relay => &[Producer(0), Producer(1), Producer(2), Reader, Member("group-a")],
         Suite::Balance => &[Producer(0), Producer(1), Reader, Member("group-a"), Member("group-a"), Admin],
         // These have clients of their own.
         Suite::Mirrors | Suite::Remedies => &[],
@@ -187,6 +194,8 @@ impl Workload {
             trace,
             store,
             is_stranded: false,
+            is_relayed: false,
+            is_calm: false,
             has_clock_jumps: false,
             stretch: 1,
             jobs: Arc::default(),
@@ -199,7 +208,15 @@ impl Workload {
     /// Starts the clients but those left out. They end some time after [`Workload::stop`].
     pub(crate) fn start(&self, without: &BTreeSet<usize>) -> Vec<JoinHandle<()>> {
         let chosen = clients(self.suite).iter().enumerate().filter(|(number, _)| !without.contains(number));
-        chosen.map(|(number, kind)| self.of_client(number).start_client(*kind)).collect()
+        let clients = chosen.map(|(number, kind)| self.of_client(number).start_client(*kind));
+        let is_switched = self.is_relayed && !self.is_calm;
+        let switching =
+            is_switched.then(|| spawn_local(relay::switch(self.of_client(client_count(self.suite)))));
+        clients.chain(switching).collect()
+    }
+
+    pub(crate) fn suite(&self) -> Suite {
+        self.suite
     }
 
     /// The same with dice of a client's own, so that what one client does is not decided by whether there is
@@ -257,7 +274,7 @@ impl Workload {
     }
 
     fn network(&self, name: &str) -> Arc<dyn Network> {
-        Arc::new(Host { net: self.net.clone(), name: name.to_owned(), party: Party::Client, process: None })
+        Arc::new(Host::of_client(self.net.clone(), name))
     }
 
     /// Returns dice that fall the same way for all clients.

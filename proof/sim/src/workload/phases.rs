@@ -6,8 +6,8 @@ use tokio::time::{Instant, sleep};
 
 use super::admin::{self, Admin};
 use super::{
-    Workload, balanced, committed, copiers, deleted, denied, members, readers, retained, retriers, scheduled,
-    schedulers, sharers, streams, tier, unclean, writers,
+    Workload, abandoned, balanced, committed, copiers, deleted, denied, members, readers, relay, retained,
+    retriers, scheduled, schedulers, sharers, streams, tier, unclean, writers,
 };
 use crate::suite::Suite;
 
@@ -23,7 +23,12 @@ impl Workload {
         let admin = Admin::open(self).ok_or("no client")?;
         admin::create_topics(self, &admin).await?;
         match self.suite {
-            Suite::Records | Suite::Tiered | Suite::Groups | Suite::Mirrors | Suite::Remedies => {
+            Suite::Records
+            | Suite::Tiered
+            | Suite::Groups
+            | Suite::Relay
+            | Suite::Mirrors
+            | Suite::Remedies => {
                 return Ok(());
             }
             Suite::Transactions | Suite::TieredTransactions => writers::prepare(self, &admin).await?,
@@ -39,6 +44,9 @@ impl Workload {
                 denied::prepare(self, &admin).await?;
                 deleted::prepare(self, &admin).await?;
                 unclean::prepare(self, &admin).await?;
+                if self.abandons_a_group() {
+                    abandoned::prepare(&admin).await?;
+                }
             }
         }
         // Brokers learn of a change after it is answered.
@@ -69,6 +77,7 @@ impl Workload {
             | Suite::Tiered
             | Suite::Shares
             | Suite::Policies
+            | Suite::Relay
             | Suite::Mirrors
             | Suite::Remedies => Ok(()),
             Suite::Queues => tokio::select! {
@@ -89,7 +98,10 @@ impl Workload {
     /// Waits until all replicas are in sync, and reads everything once more.
     pub(crate) async fn audit(&self) -> Result<(), String> {
         admin::wait_for_sync(self).await?;
-        if let Some(store) = &self.store {
+        if let Some(store) = self.store.as_ref().filter(|_| self.is_relayed) {
+            relay::audit(self, store).await?;
+        }
+        if let Some(store) = self.store.as_ref().filter(|_| self.suite.is_tiered()) {
             tier::audit(self, store).await?;
         }
         if self.suite.is_transactional() {
@@ -101,6 +113,7 @@ impl Workload {
         match self.suite {
             Suite::Shares => sharers::audit(self).await,
             Suite::Queues => scheduled::audit(self).await,
+            _ if self.abandons_a_group() => abandoned::audit(self).await,
             _ => Ok(()),
         }
     }

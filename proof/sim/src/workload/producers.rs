@@ -26,11 +26,7 @@ pub(super) async fn run(workload: Workload, index: u32) {
     let in_flight_max = *workload.dice.pick(&["1", "5"]);
     // Elsewhere the word of one replica is no promise.
     let is_kept = acks == "all" || workload.shape == Shape::One;
-    let promise = match (is_idempotent, in_flight_max) {
-        (false, _) => Promise::None,
-        (true, "1") => Promise::Once,
-        (true, _) => Promise::OnceWhileUp,
-    };
+    let promise = if is_idempotent { Promise::Once } else { Promise::None };
     let settings = [
         ("acks", acks),
         ("enable.idempotence", if is_idempotent { "true" } else { "false" }),

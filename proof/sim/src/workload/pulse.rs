@@ -5,11 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use klamm_client::{Event, NewTopic, Producer, ProducerConfig, ProducerRecord, StartAt, TopicPartition};
+use klamm_client::{
+    ElectionType, Event, NewTopic, Producer, ProducerConfig, ProducerRecord, StartAt, TopicPartition,
+};
 use tokio::task::{JoinHandle, spawn_local};
+use tokio::time::Instant;
 
 use super::admin::{Admin, all_done};
 use super::{Workload, common, eventually, readers};
+use crate::network::Weather;
 
 /// The topic that is written with `acks=all`.
 pub(crate) const SAFE: &str = "safe";
@@ -69,6 +73,26 @@ impl Pulse {
         let (admin, wanted) =
             (self.admin.client().clone(), partitions(SAFE).map(|it| (it, Some(offset))).collect());
         spawn_local(async move { drop(admin.delete_records(&wanted).await) });
+    }
+
+    /// Gives the partitions of [`HASTY`] other replicas and their preferred leaders, again and again. The network is slow
+    /// meanwhile, so that followers are often behind.
+    pub(crate) fn move_leaders_until(&self, end: Instant) {
+        let (admin, workload) = (self.admin.client().clone(), self.workload.clone());
+        spawn_local(async move {
+            workload.net.set_weather(Weather { slow_percent: 50, slow_ms_max: 40, is_deaf: false });
+            let mut brokers = workload.shape.broker_ids();
+            while Instant::now() < end {
+                brokers.rotate_left(1);
+                let replicas = &brokers[..workload.dice.within(2..4) as usize];
+                let wanted =
+                    partitions(HASTY).map(|partition| (partition, Some(replicas.to_vec()))).collect();
+                let _ = admin.alter_partition_reassignments(&wanted).await;
+                workload.pause(1000).await;
+                let _ = admin.elect_leaders(ElectionType::Preferred, None).await;
+                workload.pause(3000).await;
+            }
+        });
     }
 
     /// Counts the seconds in which a partition of [`SAFE`] has acknowledged a record, over all of them. An

@@ -3,8 +3,8 @@
 //! Nodes are down meanwhile, and come back with the folder of an earlier topic of that name. Nothing of one
 //! topic may show in the next, and nothing that was acknowledged may be missing.
 //!
-//! A broker that has not yet seen the deletion still serves the earlier topic, as in Kafka. So a write or a read
-//! counts only if the client knows the topic by its new id, before and afterwards.
+//! A request that names the topic may be meant for the earlier one, which a broker has until it sees the deletion. So
+//! a write or a read counts for the new topic only if the client knows the topic by its new id, before and afterwards.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -39,7 +39,8 @@ pub(super) async fn run(workload: Workload) {
 
 /// One topic, from its making to its deletion. Returns whether both are certain.
 async fn live(workload: &Workload, admin: &Admin, topic: &str, life: u32) -> bool {
-    let new = NewTopic { partitions: Some(1), configs: workload.tiered_topic(), ..NewTopic::new(topic) };
+    let configs = workload.tiered_topic().into_iter().chain(workload.relayed_topic()).collect();
+    let new = NewTopic { partitions: Some(1), configs, ..NewTopic::new(topic) };
     let created = admin.client().create_topics(&[new], false).await;
     let id = created.ok().and_then(|outcomes| outcomes.into_iter().next()?.1.ok()).map(|created| created.id);
     workload.trace.note(format_args!("{topic} is made for the time {life}: {}", id.is_some()));

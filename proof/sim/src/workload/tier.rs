@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use klamm_broker::segment_objects;
 use klamm_client::{Event, IsolationLevel, OffsetSpec, StartAt, TopicPartition, Uuid};
-use klamm_log::remote::{marker_key, partition_folder, segment_folder};
+use klamm_log::remote::{marker_key, partition_folder, relay_folder, segment_folder};
 use klamm_replica::tier::{Catalog, METADATA_TOPIC, SegmentState};
 use tokio::time::{sleep, timeout};
 
@@ -36,7 +36,7 @@ impl Workload {
 
     /// Returns the settings that make a topic tiered; none in other suites.
     pub(super) fn tiered_topic(&self) -> BTreeMap<String, String> {
-        if self.store.is_none() {
+        if !self.suite.is_tiered() {
             return BTreeMap::new();
         }
         let limits = [
@@ -69,6 +69,7 @@ pub(super) async fn audit(workload: &Workload, store: &Store) -> Result<(), Stri
         expected.insert(strangers_key(&cluster_id));
         let mut stored = store.keys();
         stored.remove(&marker_key(&cluster_id));
+        stored.retain(|key| !key.starts_with(&relay_folder(&cluster_id)));
         match expected.symmetric_difference(&stored).next() {
             Some(key) if expected.contains(key) => Err(format!("{key} is missing from the store")),
             Some(key) => Err(format!("{key} is an orphan in the store")),

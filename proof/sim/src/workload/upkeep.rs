@@ -30,7 +30,8 @@ impl Workload {
             ]);
             settings.extend(self.expires_tombstones().then_some("log.cleaner.delete.retention.ms=1500"));
         }
-        // Elsewhere a producer that was forgotten has its retries appended twice, as in Kafka.
+        // An expiry below `delivery.timeout.ms` withdraws the promise of idempotence, unless each transaction has an
+        // epoch of its own.
         let has_new_transactions = self.suite.is_transactional() && !self.has_old_transactions();
         if has_new_transactions && self.dice_of_run("expiry").percent(40) {
             settings.extend([
@@ -39,6 +40,9 @@ impl Workload {
                 "transactional.id.expiration.ms=1500",
                 "transaction.remove.expired.transaction.cleanup.interval.ms=400",
             ]);
+        }
+        if self.abandons_a_group() {
+            settings.extend(super::abandoned::SETTINGS);
         }
         if self.suite == Suite::Policies {
             settings.extend([

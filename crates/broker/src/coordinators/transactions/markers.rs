@@ -13,6 +13,7 @@ use klamm_coordinator::{
     WrittenMarkers,
 };
 use klamm_metadata::MetadataImage;
+use klamm_metadata::configs::ConfigResource;
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::WriteTxnMarkersRequest;
 use klamm_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
@@ -75,12 +76,13 @@ struct Sent {
 }
 
 /// Sends markers to all leaders at the same time. Each transaction is reported to the shard as soon
-/// as its own leaders have answered, so a broker that hangs delays no other transaction.
+/// as its own leaders have answered, so a broker that hangs delays no other transaction. Neither does a relayed
+/// topic, whose markers go in requests of their own.
 async fn send(coordinators: &Arc<Coordinators>, partition: i32, markers: Vec<TransactionMarkers>) {
     let by_leader = Shipments::sort(&coordinators.node().image(), markers);
     let mut sent = by_leader.sent;
     let (done, mut answers) = mpsc::unbounded_channel();
-    for (leader_id, markers) in by_leader.markers {
+    for (Destination { leader_id, .. }, markers) in by_leader.markers {
         let (sending, done) = (coordinators.clone(), done.clone());
         coordinators.node().environment().spawn(Place::Control, move || async move {
             let results = write_at(&sending, leader_id, &markers).await;
@@ -126,10 +128,17 @@ fn call(
     })
 }
 
+/// The receiver of one request.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Destination {
+    leader_id: i32,
+    is_relayed: bool,
+}
+
 /// Markers by the broker that has to write them.
 #[derive(Default)]
 struct Shipments {
-    markers: BTreeMap<i32, Vec<WritableTxnMarker<'static>>>,
+    markers: BTreeMap<Destination, Vec<WritableTxnMarker<'static>>>,
     sent: BTreeMap<(i64, i16), Sent>,
 }
 
@@ -140,14 +149,16 @@ impl Shipments {
         let mut shipments = Self::default();
         for markers in markers {
             let mut written = Vec::new();
-            let mut by_leader: BTreeMap<i32, BTreeMap<Box<str>, Vec<i32>>> = BTreeMap::new();
+            let mut by_leader: BTreeMap<Destination, BTreeMap<Box<str>, Vec<i32>>> = BTreeMap::new();
             for (topic, index) in &markers.partitions {
                 let known = image.topics.by_name(topic).and_then(|topic| topic.partition(*index));
                 match known {
                     None => written.push((topic.clone(), *index)),
                     Some(state) if state.leader < 0 => {}
                     Some(state) => {
-                        let topics = by_leader.entry(state.leader).or_default();
+                        let destination =
+                            Destination { leader_id: state.leader, is_relayed: is_relayed(image, topic) };
+                        let topics = by_leader.entry(destination).or_default();
                         topics.entry(topic.clone()).or_default().push(*index);
                     }
                 }
@@ -165,6 +176,11 @@ impl Shipments {
         }
         shipments
     }
+}
+
+fn is_relayed(image: &MetadataImage, topic: &str) -> bool {
+    let setting = image.configs.get(&ConfigResource::topic(topic), "klamm.replication.relay");
+    setting.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
 }
 
 fn marker(markers: &TransactionMarkers, topics: BTreeMap<Box<str>, Vec<i32>>) -> WritableTxnMarker<'static> {

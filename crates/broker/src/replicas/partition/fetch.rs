@@ -177,6 +177,18 @@ impl Partition {
         min_one_batch: bool,
         reader: Reader,
     ) -> FetchedPartition {
+        self.fetch_below(None, wanted, bytes_max, min_one_batch, reader)
+    }
+
+    /// The same for a follower that gets the records from `offered_end` on through the store.
+    pub(crate) fn fetch_below(
+        &self,
+        offered_end: Option<i64>,
+        wanted: &Wanted,
+        bytes_max: usize,
+        min_one_batch: bool,
+        reader: Reader,
+    ) -> FetchedPartition {
         if let Err(error_code) = self.check_reader(wanted.current_leader_epoch, reader) {
             let leadership = self.leadership();
             let current_leader = Some(LeaderIdAndEpoch {
@@ -213,7 +225,7 @@ impl Partition {
         let end_offset = match reader {
             Reader::Consumer { isolation: Isolation::ReadUncommitted, .. } => fetched.high_watermark,
             Reader::Consumer { isolation: Isolation::ReadCommitted, .. } => fetched.last_stable_offset,
-            Reader::Follower { .. } => i64::MAX,
+            Reader::Follower { .. } => offered_end.unwrap_or(i64::MAX),
         };
         // Most partitions of most fetches have nothing new.
         if wanted.fetch_offset == log.log_end_offset() {
@@ -330,6 +342,7 @@ impl Partition {
         replica_id: i32,
         broker_epoch: i64,
         wanted: &Wanted,
+        offered_end_offset: Option<i64>,
         fetched: &mut FetchedPartition,
     ) -> Option<IsrProposal> {
         // After an error or a divergence the fetch offset proves nothing about the records that the
@@ -342,6 +355,7 @@ impl Partition {
             broker_epoch,
             fetch_offset: wanted.fetch_offset,
             log_start_offset: wanted.log_start_offset,
+            offered_end_offset,
         };
         match self.follower_fetched(wanted.current_leader_epoch, fetch) {
             Ok(proposal) => {

@@ -31,7 +31,7 @@ use std::io;
 use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::atomic::{AtomicI32, AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI32, AtomicI64, AtomicU32, AtomicU64, Ordering};
 
 use arc_swap::{ArcSwap, Guard};
 use klamm_config::TopicConfig;
@@ -94,6 +94,8 @@ pub(crate) struct Partition {
     traffic: Arc<Traffic>,
     /// Records below this offset may have been acknowledged with `acks=1`, and so before a follower had them.
     promised_offset: AtomicI64,
+    /// The announced elections that may still replace this leader.
+    announcements: AtomicU32,
     /// Committed records that this follower lacked at its latest fetch.
     follower_lag: AtomicI64,
     /// Below this offset every replica has all records, as the leader last told this follower.
@@ -156,6 +158,7 @@ impl Partition {
             hints: fetch::ReadHints::default(),
             traffic: Arc::default(),
             promised_offset: AtomicI64::new(0),
+            announcements: AtomicU32::new(0),
             follower_lag: AtomicI64::new(0),
             told_replicated_offset: AtomicI64::new(0),
             is_first_copy: AtomicBool::new(false),
@@ -210,6 +213,25 @@ impl Partition {
     /// The topic's settings.
     pub(crate) fn config(&self) -> Arc<TopicConfig> {
         self.settings.load().topic.clone()
+    }
+
+    /// Whether the topic has `klamm.replication.relay`.
+    pub(crate) fn is_relayed(&self) -> bool {
+        self.settings.load().topic.is_relayed
+    }
+
+    /// Whether this broker still leads in that epoch, and its log has only grown in it.
+    pub(crate) fn still_relays_in(&self, leader_epoch: i32) -> bool {
+        let leadership = self.leadership();
+        leadership.is_here
+            && leadership.leader_epoch == leader_epoch
+            && self.truncated_in_epoch.load(Ordering::Acquire) != leader_epoch
+    }
+
+    /// Whether records wait for the flush that `flush.messages` demands. A Fetch would acknowledge them.
+    pub(crate) fn owes_flush(&self) -> bool {
+        let log = self.log.load();
+        self.own_offset(&log) < log.log_end_offset()
     }
 
     /// Replaces the topic's settings.

@@ -8,18 +8,33 @@ use super::{Appended, Partition};
 use crate::condition::hand_over::HandOver;
 
 impl Partition {
-    /// Returns whether an append may be acknowledged before a follower has it, which is so unless the broker is
-    /// handing over.
+    /// Returns whether an append may be acknowledged before a follower has it, which is so unless the partition
+    /// is handed over.
     pub(crate) fn promise(&self, appended: &Appended, hand_over: &HandOver) -> bool {
         if self.leadership().is_alone {
             return true;
         }
-        if hand_over.is_held() {
+        if self.is_handed_over(hand_over) {
             return false;
         }
         self.promised_offset.fetch_max(appended.end_offset, SeqCst);
         // A hand-over that has begun in between may have read the offset already.
-        !hand_over.is_held()
+        !self.is_handed_over(hand_over)
+    }
+
+    /// Whether the broker hands all its leaders over, or an election is announced for this one.
+    pub(crate) fn is_handed_over(&self, hand_over: &HandOver) -> bool {
+        hand_over.is_held() || self.announcements.load(SeqCst) > 0
+    }
+
+    /// Holds the promises of this partition back until [`Partition::end_announcement`].
+    pub(crate) fn begin_announcement(&self) {
+        self.announcements.fetch_add(1, SeqCst);
+    }
+
+    /// Call [`HandOver::wake`] afterwards.
+    pub(crate) fn end_announcement(&self) {
+        self.announcements.fetch_sub(1, SeqCst);
     }
 
     /// Waits until an append that could not be promised is committed, or can be promised after all.
@@ -35,7 +50,7 @@ impl Partition {
             tokio::select! {
                 biased;
                 committed = self.committed(appended) => return committed,
-                () = hand_over.released() => {}
+                () = hand_over.released(|| self.is_handed_over(hand_over)) => {}
             }
             // The leadership is read last. A hand-over ends only after the broker has heard of its new leaders.
             if self.promise(appended, hand_over) && self.leadership().lasts_since(appended.leader_epoch) {
@@ -46,15 +61,24 @@ impl Partition {
 
     /// Returns the in-sync followers that lack promised records. Call it while the hand-over is held.
     pub(crate) fn lagging_followers(&self) -> Vec<i32> {
-        // A former leadership may have promised records that were truncated since.
-        let promised_offset = self.promised_offset.load(SeqCst).min(self.log().log_end_offset());
-        if promised_offset <= self.high_watermark() {
+        if !self.has_uncommitted_promise() {
             return Vec::new();
         }
+        let promised_offset = self.promised_offset();
         let lagging = self.as_leader(|leader| {
             let behind = leader.followers().filter(|(_, state)| state.end_offset < promised_offset);
             behind.map(|(id, _)| id).filter(|id| leader.isr().contains(id)).collect()
         });
         lagging.unwrap_or_default()
+    }
+
+    /// Whether this broker leads, and has acknowledged records that are not committed.
+    pub(crate) fn has_uncommitted_promise(&self) -> bool {
+        self.promised_offset() > self.high_watermark() && self.leadership().is_here
+    }
+
+    fn promised_offset(&self) -> i64 {
+        // A former leadership may have promised records that were truncated since.
+        self.promised_offset.load(SeqCst).min(self.log().log_end_offset())
     }
 }

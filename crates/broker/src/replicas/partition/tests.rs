@@ -236,7 +236,13 @@ fn a_log_that_moved_takes_over_what_is_committed_and_deleted() {
     append(&partition.log(), 3);
     let moved = new_log(&partition.log_dirs, "moved");
     append(&moved, 3);
-    let fetch = FollowerFetch { replica_id: 2, broker_epoch: 100, fetch_offset: 3, log_start_offset: 0 };
+    let fetch = FollowerFetch {
+        replica_id: 2,
+        broker_epoch: 100,
+        fetch_offset: 3,
+        log_start_offset: 0,
+        offered_end_offset: None,
+    };
     partition.follower_fetched(5, fetch).unwrap();
     assert_eq!((partition.high_watermark(), partition.delete_records(2)), (3, Ok(2)));
     partition.replace_log(moved);
@@ -259,7 +265,13 @@ fn a_deletion_of_records_does_not_wait_for_who_is_fenced_meanwhile() {
         let partition = partition("t");
         partition.follow(1, &led(5), &all.cluster);
         append(&partition.log(), 3);
-        let fetch = FollowerFetch { replica_id: 2, broker_epoch: 100, fetch_offset: 3, log_start_offset: 0 };
+        let fetch = FollowerFetch {
+            replica_id: 2,
+            broker_epoch: 100,
+            fetch_offset: 3,
+            log_start_offset: 0,
+            offered_end_offset: None,
+        };
         partition.follower_fetched(5, fetch).unwrap();
         partition.log().advance_log_start(2);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
@@ -310,7 +322,13 @@ fn a_hand_over_names_the_followers_that_lack_acknowledged_records_and_holds_new_
     partition.follow(1, &led(5), &cluster(&[1, 2]).cluster);
     let append = || partition.append(batch(1), Acks::Leader, TransactionRules::default(), 0).unwrap();
     let fetch_at = |fetch_offset| {
-        let fetch = FollowerFetch { replica_id: 2, broker_epoch: 100, fetch_offset, log_start_offset: 0 };
+        let fetch = FollowerFetch {
+            replica_id: 2,
+            broker_epoch: 100,
+            fetch_offset,
+            log_start_offset: 0,
+            offered_end_offset: None,
+        };
         partition.follower_fetched(5, fetch).unwrap();
     };
     assert!(partition.promise(&append(), &hand_over));

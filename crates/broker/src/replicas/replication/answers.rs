@@ -1,23 +1,24 @@
-//! Handles a leader's Fetch response. Records are appended straight from the received frame. Truncations and
-//! flushes wait on the disk, so they go to helper threads, all partitions of a response together.
+//! Handles a leader's Fetch response, or its section from the store. Records are appended straight from the received
+//! bytes. Truncations and flushes wait on the disk, so they go to helper threads, all partitions of a response together.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::ListOffsetsRequest;
 use klamm_protocol::messages::fetch_response::{FetchResponse, PartitionData};
 use klamm_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use klamm_replica::relay::section;
 use klamm_replica::{EpochEnd, FetchKey, Fetcher, Position};
 
-use super::fetcher::back_off_ms;
-use crate::limits::FOLLOWER_FLUSHES_MAX;
+use super::fetcher::{back_off_ms, socket_timeout};
+use crate::limits::RELAY_APPEND_STEP_BYTES;
 use crate::peers::{PeerConnection, PeerError};
 use crate::replicas::Replicas;
 use crate::replicas::partition::{FetchedRecords, FollowError, Partition};
+use crate::replicas::traffic::Route;
 
 /// The time that stands for the log's end.
 const LATEST: i64 = -1;
@@ -56,6 +57,12 @@ pub(super) struct PartitionDuty {
     duty: Duty,
 }
 
+impl PartitionDuty {
+    pub(super) fn flush(key: FetchKey, asked: Position) -> Self {
+        Self { key, asked, duty: Duty::Flush }
+    }
+}
+
 /// The offsets of the leader's log.
 #[derive(Clone, Copy)]
 struct LeaderRange {
@@ -83,7 +90,12 @@ pub(super) fn take(
         {
             start_from_tier(replicas, known.partition.clone(), asked);
         }
-        match take_one(&known.partition, asked, data) {
+        let log_start_offset = known.partition.log_start_offset();
+        let taken = take_one(&known.partition, asked, data);
+        if known.partition.log_start_offset() > log_start_offset {
+            replicas.log_start_moved.notify_one();
+        }
+        match taken {
             Ok(None) => {
                 known.failures = 0;
                 note_progress(replicas, known, data);
@@ -100,6 +112,51 @@ pub(super) fn take(
         }
     }
     duties
+}
+
+/// Appends the entries of a section that continue their logs. The next fetch gets the records of all others, and
+/// reports whatever keeps a log from taking them.
+pub(super) async fn take_section(
+    replicas: &Replicas,
+    fetcher: &mut Fetcher,
+    followed: &mut BTreeMap<FetchKey, Followed>,
+    section: &[u8],
+) -> Vec<PartitionDuty> {
+    let (mut duties, mut step_bytes) = (BTreeMap::new(), 0);
+    for (head, records) in section::entries(section).unwrap_or_default() {
+        let (Some(asked), Some(known)) = (fetcher.position(head.key), followed.get(&head.key)) else {
+            continue;
+        };
+        let partition = &known.partition;
+        if !head.continues(asked) || partition.has_gap() || partition.is_resting() {
+            continue;
+        }
+        // Only a Fetch response moves the high watermark and the log start.
+        let taken =
+            partition.take_fetched(asked, FetchedRecords { records, high_watermark: 0, log_start_offset: 0 });
+        if taken.is_ok() {
+            partition.traffic().add_route(Route::Relayed, records.len() as u64);
+            replicas.counts().replicated_in.fetch_add(records.len() as u64, Relaxed);
+        }
+        go_on(fetcher, head.key, partition);
+        if partition.owes_flush() {
+            duties.insert(head.key, PartitionDuty::flush(head.key, asked));
+        }
+        step_bytes += records.len();
+        if step_bytes >= RELAY_APPEND_STEP_BYTES {
+            step_bytes = 0;
+            tokio::task::yield_now().await;
+        }
+    }
+    duties.into_values().collect()
+}
+
+pub(super) fn has_records(response: &FetchResponse<'_>) -> bool {
+    partitions(response).any(|(_, data)| !records_of(data).is_empty())
+}
+
+fn records_of<'r>(data: &'r PartitionData<'_>) -> &'r [u8] {
+    data.records.as_ref().and_then(|records| records.as_bytes()).unwrap_or_default()
 }
 
 fn partitions<'r>(
@@ -133,7 +190,7 @@ fn take_one(
         return Ok(Some(Duty::CutAtGap));
     }
     let fetched = FetchedRecords {
-        records: data.records.as_ref().and_then(|records| records.as_bytes()).unwrap_or_default(),
+        records: records_of(data),
         high_watermark: data.high_watermark,
         log_start_offset: data.log_start_offset,
     };
@@ -143,7 +200,8 @@ fn take_one(
     }
     match partition.take_fetched(asked, fetched) {
         Ok(must_flush) => Ok(must_flush.then_some(Duty::Flush)),
-        Err(FollowError::Outdated) => Ok(None),
+        // The partition's former fetcher may have appended meanwhile, and not flushed yet.
+        Err(FollowError::Outdated) => Ok(partition.owes_flush().then_some(Duty::Flush)),
         // The log is about to be replaced, or to close.
         Err(FollowError::Append(klamm_log::AppendError::Closed)) if !partition.log().is_failed() => {
             Err(ErrorCode::NOT_LEADER_OR_FOLLOWER)
@@ -168,7 +226,7 @@ fn note_progress(replicas: &Replicas, followed: &mut Followed, data: &PartitionD
     let lag = data.high_watermark.saturating_sub(followed.partition.log().log_end_offset());
     followed.is_caught_up = lag <= 0;
     followed.partition.set_follower_lag(lag);
-    let bytes = data.records.as_ref().and_then(|records| records.as_bytes()).map_or(0, <[u8]>::len);
+    let bytes = records_of(data).len();
     replicas.counts().replicated_in.fetch_add(bytes as u64, Relaxed);
     if followed.partition.is_throttled_follower(replicas.node().node_id()) {
         replicas.throttles().follower.record(bytes, replicas.node().environment().clock.monotonic_ms());
@@ -207,7 +265,7 @@ pub(super) async fn carry_out(
     replicas: &Replicas,
     fetcher: &mut Fetcher,
     followed: &mut BTreeMap<FetchKey, Followed>,
-    connection: &mut PeerConnection,
+    mut connection: Option<&mut PeerConnection>,
     duties: Vec<PartitionDuty>,
 ) -> Result<(), PeerError> {
     if duties.is_empty() {
@@ -218,21 +276,24 @@ pub(super) async fn carry_out(
     // A lost connection does not end the loop. The flushes must still run, because the next fetch
     // acknowledges their records.
     let mut connected = Ok(());
+    let flushes_max = replicas.node().environment().bounds().follower_flushes_max;
     for (number, PartitionDuty { key, asked, duty }) in duties.into_iter().enumerate() {
         let Some(known) = followed.get_mut(&key) else { continue };
-        let range = match duty {
-            Duty::ComeIntoRange if connected.is_err() => continue,
-            Duty::ComeIntoRange => match leader_range(replicas, connection, &known.partition, asked).await {
-                Ok(Ok(range)) => Some(range),
-                Ok(Err(error_code)) => {
-                    back_off(replicas, fetcher, key, known, error_code);
-                    continue;
+        let range = match (duty, connection.as_deref_mut().filter(|_| connected.is_ok())) {
+            (Duty::ComeIntoRange, None) => continue,
+            (Duty::ComeIntoRange, Some(connection)) => {
+                match leader_range(replicas, connection, &known.partition, asked).await {
+                    Ok(Ok(range)) => Some(range),
+                    Ok(Err(error_code)) => {
+                        back_off(replicas, fetcher, key, known, error_code);
+                        continue;
+                    }
+                    Err(error) => {
+                        connected = Err(error);
+                        continue;
+                    }
                 }
-                Err(error) => {
-                    connected = Err(error);
-                    continue;
-                }
-            },
+            }
             _ => None,
         };
         let partition = known.partition.clone();
@@ -243,7 +304,7 @@ pub(super) async fn carry_out(
         }
         // A file system commits the syncs that wait together in one go. Truncations stay in one row, since each
         // rewrites the same checkpoint.
-        let row = if duty == Duty::Flush { number % FOLLOWER_FLUSHES_MAX } else { 0 };
+        let row = if duty == Duty::Flush { number % flushes_max } else { 0 };
         rows.entry(row).or_default().push(move || (key, fulfil(&partition, asked, duty, range)));
     }
     let environment = replicas.node().environment();
@@ -306,7 +367,7 @@ async fn leader_range(
     partition: &Partition,
     asked: Position,
 ) -> Result<Result<LeaderRange, ErrorCode>, PeerError> {
-    let timeout = Duration::from_millis(replicas.node().config().replica_socket_timeout_ms.max(1) as u64);
+    let timeout = socket_timeout(replicas);
     let mut offsets = [0; 2];
     for (offset, timestamp) in offsets.iter_mut().zip([EARLIEST, LATEST]) {
         let wanted = ListOffsetsPartition {

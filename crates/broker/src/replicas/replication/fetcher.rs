@@ -6,21 +6,28 @@
 //!
 //! A pending dial, and a session whose partitions have all been removed, are cancelled too. They
 //! may date from an outage of the leader, and would hang until their timeout.
+//!
+//! The fetcher of relayed partitions waits for its inbox, and not at the leader. Its fetches acknowledge what the store
+//! has brought, and get what it has not.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
+use klamm_log::remote::Bytes;
 use klamm_net::BufferPool;
 use klamm_protocol::messages::FetchRequest;
 use klamm_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic, ReplicaState};
+use klamm_replica::relay::NO_BEAT;
 use klamm_replica::{FetchKey, Fetcher, FetcherRequest, Position};
 
-use super::answers::{self, Followed};
+use super::answers::{self, Followed, PartitionDuty};
 use super::fetchers::{Change, Slot, key_of};
 use crate::limits::{FETCHER_BUFFER_BYTES_MAX, PEER_FRAME_BYTES_MAX, REPLICA_RETRY_MS_MIN};
 use crate::peers::{PeerConnection, PeerError};
 use crate::replicas::Replicas;
+use crate::replicas::relay::Inbox;
 
 /// A fetcher at work.
 struct Task {
@@ -31,6 +38,8 @@ struct Task {
     connection: Option<PeerConnection>,
     /// The number of exchanges in a row that have failed.
     failures: u32,
+    /// The latest answer has changed a log, which the next fetch has to tell at once.
+    has_moved: bool,
 }
 
 /// How an exchange with the leader ended.
@@ -66,21 +75,78 @@ pub(super) async fn run(replicas: Arc<Replicas>, slot: Arc<Slot>) {
         followed: BTreeMap::new(),
         connection: None,
         failures: 0,
+        has_moved: false,
     };
+    let (replicas, leader_id) = (task.replicas.clone(), task.slot.leader_id);
+    let relay = replicas.relay().filter(|_| task.slot.is_relayed);
     loop {
-        task.round().await;
+        task.round(NO_BEAT).await;
+        if let Some(relay) = relay.filter(|_| !task.fetcher.is_empty()) {
+            let inbox = Inbox::new(relay.clone(), leader_id);
+            tokio::select! {
+                biased;
+                never = inbox.listen(async || dial(&replicas, leader_id).await) => match never {},
+                () = task.follow_relay(&inbox) => {}
+            }
+        }
     }
 }
 
 impl Task {
-    async fn round(&mut self) {
-        self.take_changes();
+    /// Returns when no partition is left.
+    async fn follow_relay(&mut self, inbox: &Inbox) {
+        loop {
+            let duties = self.take_changes();
+            self.carry_out_alone(duties).await;
+            if self.fetcher.is_empty() {
+                return self.hang_up();
+            }
+            let finished_beat = inbox.finished_beat();
+            self.round(finished_beat).await;
+            let section = match finished_beat {
+                NO_BEAT => None,
+                // A partition that catches up directly must not keep the others from their sections.
+                _ if self.has_moved => inbox.next(finished_beat).now_or_never().flatten(),
+                _ => self.wait_for_section(inbox, finished_beat).await,
+            };
+            if let Some(section) = section {
+                let duties =
+                    answers::take_section(&self.replicas, &mut self.fetcher, &mut self.followed, &section)
+                        .await;
+                self.carry_out_alone(duties).await;
+            }
+        }
+    }
+
+    /// Waits for the end of a beat, but only so long that the leader hears of this follower as often as of any other.
+    async fn wait_for_section(&self, inbox: &Inbox, finished_beat: i64) -> Option<Bytes> {
+        let now_ms = self.replicas.node().environment().clock.monotonic_ms();
+        let wait_ms = i64::from(self.replicas.node().config().replica_fetch_wait_max_ms).max(1);
+        let wait_ms = self.fetcher.next_due_ms(now_ms).map_or(wait_ms, |due_ms| wait_ms.min(due_ms - now_ms));
+        tokio::select! {
+            biased;
+            section = inbox.next(finished_beat) => section,
+            () = self.pause(wait_ms as u64) => None,
+        }
+    }
+
+    /// Runs duties that ask the leader nothing.
+    async fn carry_out_alone(&mut self, duties: Vec<PartitionDuty>) {
+        // Only a connection can fail.
+        let _ = answers::carry_out(&self.replicas, &mut self.fetcher, &mut self.followed, None, duties).await;
+    }
+
+    /// Makes one fetch. With a beat, the leader withholds the records of later ones, and answers at once.
+    async fn round(&mut self, finished_beat: i64) {
+        self.has_moved = true;
+        let duties = self.take_changes();
+        self.carry_out_alone(duties).await;
         let now_ms = self.replicas.node().environment().clock.monotonic_ms();
         self.hold_up_throttled(now_ms);
         let Some(request) = self.fetcher.next_request(now_ms) else {
             return self.rest(now_ms).await;
         };
-        match self.exchange(&request, now_ms).await {
+        match self.exchange(&request, finished_beat, now_ms).await {
             Ok(Exchanged::Answered) => {
                 self.failures = 0;
                 self.replicas.fetchers().lost_leaders().find(self.slot.leader_id);
@@ -103,13 +169,16 @@ impl Task {
         }
     }
 
-    fn take_changes(&mut self) {
+    /// Returns the flushes that the new partitions owe. Their former fetcher may not have finished them.
+    fn take_changes(&mut self) -> Vec<PartitionDuty> {
+        let mut duties = Vec::new();
         for change in self.slot.take() {
             match change {
                 Change::Follow(partition) => {
                     let key = key_of(&partition);
                     if let Some(position) = partition.position() {
                         self.fetcher.follow(key, position);
+                        duties.extend(partition.owes_flush().then(|| PartitionDuty::flush(key, position)));
                         self.followed.insert(key, Followed { partition, is_caught_up: false, failures: 0 });
                     }
                 }
@@ -119,6 +188,7 @@ impl Task {
                 }
             }
         }
+        duties
     }
 
     /// Leaves throttled partitions that lag out of the fetches while the throttle is exceeded.
@@ -155,15 +225,19 @@ impl Task {
         self.fetcher.unanswered();
     }
 
-    async fn exchange(&mut self, request: &FetcherRequest, now_ms: i64) -> Result<Exchanged, FetcherError> {
-        let timeout =
-            Duration::from_millis(self.replicas.node().config().replica_socket_timeout_ms.max(1) as u64);
+    async fn exchange(
+        &mut self,
+        request: &FetcherRequest,
+        finished_beat: i64,
+        now_ms: i64,
+    ) -> Result<Exchanged, FetcherError> {
+        let timeout = socket_timeout(&self.replicas);
         let is_new = self.connection.is_none();
         let mut connection = match self.connection.take() {
             Some(connection) => connection,
             None => tokio::select! {
                 biased;
-                connection = self.dial(timeout) => connection?,
+                connection = dial(&self.replicas, self.slot.leader_id) => connection?,
                 () = self.slot.something_to_follow() => return Ok(Exchanged::Interrupted),
             },
         };
@@ -172,8 +246,11 @@ impl Task {
         if let Some(due_ms) = self.fetcher.next_due_ms(now_ms) {
             request.max_wait_ms = (due_ms - now_ms).min(request.max_wait_ms.into()) as i32;
         }
+        if finished_beat != NO_BEAT {
+            (request.klamm_relayed_beat, request.max_wait_ms) = (finished_beat, 0);
+        }
         let session_len = self.fetcher.session_len();
-        let is_small = session_len < self.replicas.node().environment().executors.large_session_partitions();
+        let is_small = session_len < self.replicas.node().environment().bounds().large_session_partitions;
         let left_min = if is_small { 0 } else { session_len };
         let answer = tokio::select! {
             biased;
@@ -183,23 +260,33 @@ impl Task {
         let response = answer.decode::<FetchRequest<'_>>()?;
         let is_idle = response.responses.is_empty();
         let duties = answers::take(&self.replicas, &mut self.fetcher, &mut self.followed, &response);
-        answers::carry_out(&self.replicas, &mut self.fetcher, &mut self.followed, &mut connection, duties)
-            .await?;
+        self.has_moved =
+            !duties.is_empty() || response.error_code.is_error() || answers::has_records(&response);
+        answers::carry_out(
+            &self.replicas,
+            &mut self.fetcher,
+            &mut self.followed,
+            Some(&mut connection),
+            duties,
+        )
+        .await?;
         self.connection = if is_new || is_idle { with_own_buffer(connection) } else { Some(connection) };
         Ok(Exchanged::Answered)
     }
+}
 
-    async fn dial(&self, timeout: Duration) -> Result<PeerConnection, FetcherError> {
-        let leader_id = self.slot.leader_id;
-        let image = self.replicas.node().image().clone();
-        let leader = image.cluster.broker(leader_id);
-        let endpoint =
-            leader.and_then(|leader| leader.endpoint(self.replicas.node().inter_broker_listener()));
-        let endpoint = endpoint.ok_or(FetcherError::NoEndpoint(leader_id))?;
-        let client_id = format!("broker-{}-fetcher", self.replicas.node().node_id());
-        let (environment, dialer) = (self.replicas.node().environment(), self.replicas.peers().dialer());
-        Ok(dialer.dial(environment, &endpoint.host, endpoint.port, &client_id, timeout).await?)
-    }
+async fn dial(replicas: &Replicas, leader_id: i32) -> Result<PeerConnection, FetcherError> {
+    let image = replicas.node().image().clone();
+    let leader = image.cluster.broker(leader_id);
+    let endpoint = leader.and_then(|leader| leader.endpoint(replicas.node().inter_broker_listener()));
+    let endpoint = endpoint.ok_or(FetcherError::NoEndpoint(leader_id))?;
+    let client_id = format!("broker-{}-fetcher", replicas.node().node_id());
+    let (environment, dialer) = (replicas.node().environment(), replicas.peers().dialer());
+    Ok(dialer.dial(environment, &endpoint.host, endpoint.port, &client_id, socket_timeout(replicas)).await?)
+}
+
+pub(super) fn socket_timeout(replicas: &Replicas) -> Duration {
+    Duration::from_millis(replicas.node().config().replica_socket_timeout_ms.max(1) as u64)
 }
 
 /// Gives a connection an empty receive buffer of its own. Responses are too large for the thread's shared

@@ -1,10 +1,11 @@
 //! Which fetcher fetches which partition: `num.replica.fetchers` for each broker that leads something that is
-//! followed here.
+//! followed here, and one more for its relayed partitions.
 
 use std::collections::BTreeMap;
 use std::mem::discriminant;
 use std::sync::Arc;
 
+use klamm_metadata::MetadataImage;
 use klamm_replica::FetchKey;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -12,11 +13,15 @@ use tokio::sync::Notify;
 use super::fetcher;
 use super::lost_leaders::LostLeaders;
 use crate::environment::Place;
+use crate::node::Distance;
 use crate::replicas::Replicas;
 use crate::replicas::partition::Partition;
 
 /// A fetcher: the leader's broker id, and a number among those for it.
 type SlotId = (i32, usize);
+
+/// The number of the fetcher for relayed partitions. Its rounds wait for the store, which others must not.
+const RELAYED: usize = usize::MAX;
 
 /// All fetchers.
 #[derive(Default)]
@@ -34,6 +39,7 @@ struct State {
 /// What a fetcher's task is told.
 pub(super) struct Slot {
     pub(super) leader_id: i32,
+    pub(super) is_relayed: bool,
     changes: Mutex<Vec<Change>>,
     pub(super) woken: Notify,
 }
@@ -82,31 +88,42 @@ impl Fetchers {
     }
 
     /// Follows a partition from where it stands, from a leader that is new, or in a new epoch.
-    pub(crate) fn follow(&self, replicas: &Arc<Replicas>, partition: Arc<Partition>, leader_id: i32) {
+    pub(crate) fn follow(
+        &self,
+        replicas: &Arc<Replicas>,
+        image: &MetadataImage,
+        partition: Arc<Partition>,
+        leader_id: i32,
+    ) {
         let key = key_of(&partition);
-        let id = (leader_id, spread(key) % count(replicas));
+        let id = slot_id(replicas, image, &partition, leader_id);
         let mut state = self.state.lock();
         if let Some(old) = state.assigned.insert(key, id).filter(|old| *old != id) {
             state.tell(old, Change::Leave(key));
         }
         let is_new = !state.slots.contains_key(&id);
-        let slot = state.slots.entry(id).or_insert_with(|| Slot::new(leader_id));
+        let slot = state.slots.entry(id).or_insert_with(|| Slot::new(id));
         if is_new {
             let (replicas, slot) = (replicas.clone(), slot.clone());
-            let place = Place::Worker(id.1 + leader_id.unsigned_abs() as usize);
+            let place = Place::Worker(id.1.wrapping_add(leader_id.unsigned_abs() as usize));
             replicas.clone().node().environment().spawn(place, move || fetcher::run(replicas, slot));
         }
         state.tell(id, Change::Follow(partition));
     }
 
-    /// Spreads what is followed over as many fetchers as the settings say now.
-    pub(crate) fn spread_anew(&self, replicas: &Arc<Replicas>) {
-        let count = count(replicas);
-        for partition in replicas.hosted().partitions() {
-            let key = key_of(partition);
-            let assigned = self.state.lock().assigned.get(&key).copied();
-            if let Some((leader_id, _)) = assigned.filter(|(_, number)| *number != spread(key) % count) {
-                self.follow(replicas, partition.clone(), leader_id);
+    /// Moves these partitions to the fetchers that the settings now give them.
+    pub(crate) fn spread_again<'p>(
+        &self,
+        replicas: &Arc<Replicas>,
+        image: &MetadataImage,
+        partitions: impl Iterator<Item = &'p Arc<Partition>>,
+    ) {
+        for partition in partitions {
+            let assigned = self.state.lock().assigned.get(&key_of(partition)).copied();
+            if let Some((leader_id, _)) =
+                assigned.filter(|id| *id != slot_id(replicas, image, partition, id.0))
+            {
+                self.follow(replicas, image, partition.clone(), leader_id);
             }
         }
     }
@@ -129,14 +146,23 @@ impl State {
 }
 
 impl Slot {
-    fn new(leader_id: i32) -> Arc<Self> {
-        Arc::new(Self { leader_id, changes: Mutex::default(), woken: Notify::new() })
+    fn new((leader_id, number): SlotId) -> Arc<Self> {
+        Arc::new(Self {
+            leader_id,
+            is_relayed: number == RELAYED,
+            changes: Mutex::default(),
+            woken: Notify::new(),
+        })
     }
 }
 
-/// Fetchers for each leader.
-fn count(replicas: &Replicas) -> usize {
-    replicas.node().config().num_replica_fetchers.max(1) as usize
+fn slot_id(replicas: &Replicas, image: &MetadataImage, partition: &Partition, leader_id: i32) -> SlotId {
+    let node = replicas.node();
+    let is_relayed = partition.is_relayed()
+        && replicas.relay().is_some()
+        && node.distance_to_broker(image, leader_id) == Distance::OtherRack;
+    let count = node.config().num_replica_fetchers.max(1) as usize;
+    (leader_id, if is_relayed { RELAYED } else { spread(key_of(partition)) % count })
 }
 
 /// A partition as fetchers name it.

@@ -16,6 +16,7 @@ use tokio::sync::Notify;
 
 use crate::limits::{ISR_CHANGE_MS_MAX, ISR_CHANGE_RETRY_MS};
 use crate::replicas::Replicas;
+use crate::replicas::catching_up::prepare_completion;
 use crate::replicas::partition::Partition;
 
 type Proposals = BTreeMap<TopicIdPartition, (Arc<Partition>, IsrProposal)>;
@@ -51,7 +52,8 @@ pub(crate) async fn send_all(replicas: Arc<Replicas>) {
     }
 }
 
-async fn send(replicas: &Replicas, proposals: Proposals) {
+async fn send(replicas: &Arc<Replicas>, proposals: Proposals) {
+    prepare_completion(replicas, proposals.values().map(|(partition, _)| partition.clone()).collect()).await;
     let request = request(replicas, &proposals);
     let answered =
         replicas.controller_client().ask_controller(request, Duration::from_millis(ISR_CHANGE_MS_MAX)).await;

@@ -11,6 +11,7 @@ mod disks;
 mod doubts;
 mod pulse;
 mod reports;
+mod rescue;
 mod resignation;
 
 use std::sync::Arc;

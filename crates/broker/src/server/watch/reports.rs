@@ -15,7 +15,7 @@ use klamm_protocol::extensions::{ReportHealthRequest, ReportHealthResponse};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{is_alone, tell};
+use super::{is_alone, rescue, tell};
 use crate::broker::Broker;
 use crate::condition::Verdicts;
 use crate::condition::hand_over::Hold;
@@ -132,9 +132,8 @@ impl<'b> Reporter<'b> {
     async fn hand_over(&mut self) -> Option<ReportHealthResponse> {
         self.hold = Some(self.broker.condition().hand_over().hold());
         self.held_until_offset = None;
-        // A stuck worker serves no follower. The hand-over is then one after a failure, and cannot wait.
         let lagging = match self.verdicts().is_worker_stuck {
-            true => Some(Vec::new()),
+            true => Some(rescue::serve_followers(self.broker).await),
             false => self.lagging_followers().await,
         };
         if lagging.as_ref().is_none_or(|lagging| !lagging.is_empty()) {

@@ -157,6 +157,17 @@ impl SimulatedDisk {
         self.0.lock().options.open_files_max = count;
     }
 
+    /// Takes a descriptor for something else than a file, such as a socket.
+    ///
+    /// # Errors
+    /// If none is left.
+    pub fn take_descriptor(&self) -> io::Result<Descriptor> {
+        let mut machine = self.0.lock();
+        machine.check_descriptors()?;
+        machine.open_files += 1;
+        Ok(Descriptor { disk: self.clone(), incarnation: machine.incarnation })
+    }
+
     /// Changes a file's bytes behind the program's back.
     pub fn corrupt(&self, path: &Path, position: u64, bytes: &[u8]) -> io::Result<()> {
         let mut machine = self.0.lock();
@@ -324,6 +335,22 @@ impl Disk for SimulatedDisk {
 
     fn open_files_max(&self) -> u64 {
         self.0.lock().options.open_files_max
+    }
+}
+
+/// A descriptor, which is given back when this is dropped.
+#[derive(Debug)]
+pub struct Descriptor {
+    disk: SimulatedDisk,
+    incarnation: u64,
+}
+
+impl Drop for Descriptor {
+    fn drop(&mut self) {
+        let mut machine = self.disk.0.lock();
+        if machine.incarnation == self.incarnation {
+            machine.open_files -= 1;
+        }
     }
 }
 

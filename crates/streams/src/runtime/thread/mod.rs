@@ -114,7 +114,12 @@ impl StreamThread {
     async fn open(application: Arc<Application>, number: usize) -> Result<Self, StreamsError> {
         let Application { config, environment, .. } = &*application;
         let name = application.thread_name(number);
-        let consumer = environment.consumer(config.consumer(&name, "main")?)?;
+        let mut main = config.consumer(&name, "main")?;
+        // A task goes on with one input once the others are at their end, and a follower's end may be outdated.
+        if config.task_idle_ms_max >= 0 && application.topology.has_task_with_several_inputs() {
+            main.set("enable.follower.eof", "false")?;
+        }
+        let consumer = environment.consumer(main)?;
         let client = config.chosen_consumer("main")?.client;
         let lookup_interval =
             Duration::from_millis(client.metadata_max_age_ms as u64).clamp(RETRY_PAUSE, LOOKUP_INTERVAL);

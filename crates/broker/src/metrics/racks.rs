@@ -1,0 +1,74 @@
+//! The bytes between racks, and the relay's requests to the store: as metrics, and as the fact that
+//! `klamm cluster cost` reads. A broker without a rack has no such metrics.
+
+use std::sync::Arc;
+
+use serde_json::{Map, Value, json};
+
+use super::exposition::{Kind, Page};
+use crate::metrics::Metrics;
+use crate::replicas::relay::StoreRequest;
+use crate::replicas::traffic::{Route, TrafficSample};
+
+/// Each route with the values of the labels `traffic` and `route`.
+const ROUTES: [(Route, &str, &str); 8] = [
+    (Route::ProducedInRack, "produced", "same_rack"),
+    (Route::ProducedAcross, "produced", "other_rack"),
+    (Route::ProducedUnknown, "produced", "unknown"),
+    (Route::ConsumedInRack, "consumed", "same_rack"),
+    (Route::ConsumedAcross, "consumed", "other_rack"),
+    (Route::ConsumedUnknown, "consumed", "unknown"),
+    (Route::ReplicatedAcross, "replicated", "other_rack"),
+    (Route::Relayed, "replicated", "store"),
+];
+
+pub(super) fn write(page: &mut Page, metrics: &Metrics, topics: &[(Arc<str>, TrafficSample)]) {
+    if metrics.node().rack().is_none() {
+        return;
+    }
+    let help = "Bytes of record batches, by the way that they take between racks.";
+    let mut family = page.family("klamm_rack_bytes_total", Kind::Counter, help);
+    for (topic, sample) in topics {
+        for (route, traffic, way) in ROUTES.into_iter().filter(|(route, ..)| sample.on_route(*route) > 0) {
+            family.sample(&[("topic", topic), ("traffic", traffic), ("route", way)], sample.on_route(route));
+        }
+    }
+    let Some(requests) = metrics.replicas().relay().map(|relay| relay.requests()) else { return };
+    let mut family =
+        page.family("klamm_relay_requests_total", Kind::Counter, "The relay's requests to the store.");
+    for request in StoreRequest::ALL {
+        family.sample(&[("request", request.name())], requests.made(request));
+    }
+    let help = "Requests of the relay that failed, were late, or brought wrong bytes.";
+    let mut family = page.family("klamm_relay_failures_total", Kind::Counter, help);
+    for request in StoreRequest::ALL {
+        family.sample(&[("request", request.name())], requests.failed(request));
+    }
+}
+
+pub(super) fn fact(metrics: &Metrics) -> Value {
+    let (node, replicas) = (metrics.node(), metrics.replicas());
+    let hosted = replicas.hosted();
+    let topics = replicas.topic_traffic().samples().into_iter().map(|(topic, sample)| {
+        let mut bytes = json!({});
+        for (route, traffic, way) in ROUTES {
+            bytes[traffic][way] = sample.on_route(route).into();
+        }
+        let some_partition = hosted.by_name(&topic).and_then(|topic| topic.partitions().next());
+        let is_relayed = some_partition.is_some_and(|partition| partition.is_relayed());
+        json!({ "topic": &*topic, "is_relayed": is_relayed, "bytes": bytes })
+    });
+    let made = |request| replicas.relay().map_or(0, |relay| relay.requests().made(request));
+    let requests = StoreRequest::ALL.map(|request| (request.name().to_owned(), made(request).into()));
+    json!({
+        "uptime_ms": node.environment().clock.monotonic_ms() - metrics.started_monotonic_ms,
+        "since_ms": metrics.started_ms,
+        "rack": node.rack(),
+        "has_store": replicas.relay().is_some(),
+        "selects_replicas_by_rack": node.config().selects_replicas_by_rack(),
+        "beat_ms": crate::limits::RELAY_BEAT_MS,
+        "object_bytes_min": node.environment().bounds().relay_object_bytes_min,
+        "requests": Map::from_iter(requests),
+        "topics": Value::from_iter(topics),
+    })
+}

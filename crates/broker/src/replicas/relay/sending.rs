@@ -1,0 +1,193 @@
+//! A leader's broker makes beats, for as long as followers ask for pointers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
+
+use klamm_log::remote::{Bytes, RemoteStore};
+use klamm_replica::relay::{Breaker, Permit, Pointer, Span};
+use parking_lot::Mutex;
+use tokio::time::{MissedTickBehavior, interval};
+
+use super::objects::{self, Object, Tail};
+use super::requests::in_time;
+use super::{Relay, StoreRequest};
+use crate::environment::Place;
+use crate::limits::{RELAY_BEAT_MS, RELAY_STORING_BYTES_MAX};
+use crate::node::Distance;
+use crate::replicas::Replicas;
+use crate::replicas::replication::key_of;
+
+struct Sender {
+    relay: Arc<Relay>,
+    replicas: Arc<Replicas>,
+    store: Arc<dyn RemoteStore>,
+    breaker: Mutex<Breaker>,
+    /// The size of the objects that are being stored.
+    storing_bytes: Arc<AtomicUsize>,
+}
+
+/// An object's bytes, which count until the store's client lets go of them. A folder that hangs keeps them for longer
+/// than their request lasts.
+struct Counted {
+    bytes: Vec<u8>,
+    storing_bytes: Arc<AtomicUsize>,
+}
+
+impl Counted {
+    fn new(bytes: Vec<u8>, storing_bytes: Arc<AtomicUsize>) -> Self {
+        storing_bytes.fetch_add(bytes.len(), Relaxed);
+        Self { bytes, storing_bytes }
+    }
+}
+
+impl AsRef<[u8]> for Counted {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+impl Drop for Counted {
+    fn drop(&mut self) {
+        self.storing_bytes.fetch_sub(self.bytes.len(), Relaxed);
+    }
+}
+
+/// Never returns.
+pub(super) async fn run(relay: Arc<Relay>, replicas: Arc<Replicas>) {
+    let (store, breaker) = (relay.prompt_store().await, Mutex::default());
+    let sender = Arc::new(Sender { relay, replicas, store, breaker, storing_bytes: Arc::default() });
+    let mut ticks = interval(Duration::from_millis(RELAY_BEAT_MS));
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        ticks.tick().await;
+        let listeners = sender.relay.beats.lock().tick(sender.relay.now_ms());
+        sender.send(sender.tails(&listeners)).await;
+        if listeners.is_empty() {
+            sender.relay.asked.notified().await;
+        }
+    }
+}
+
+impl Sender {
+    /// Returns the partitions that have new records, or that join the relay. All others that it had leave it.
+    fn tails(&self, listeners: &BTreeSet<i32>) -> Vec<Tail> {
+        let (node, hosted) = (&self.relay.node, self.replicas.hosted());
+        let image = node.image();
+        let is_far = |id: &&i32| node.distance_to_broker(&image, **id) == Distance::OtherRack;
+        let far_listeners: BTreeSet<i32> = listeners.iter().filter(is_far).copied().collect();
+        let (mut tails, mut relayed) = (Vec::new(), BTreeSet::new());
+        for partition in hosted.partitions_of_topics(|partition| partition.is_relayed()) {
+            let (key, leader_epoch) = (key_of(partition), partition.leadership().leader_epoch);
+            // The metadata's ISR needs no lock. A follower that has left it since only gets a section too many.
+            let isr = image.topics.partition(key).map_or(&[][..], |state| &state.isr);
+            let followers = || isr.iter().copied().filter(|id| far_listeners.contains(id));
+            if !partition.still_relays_in(leader_epoch) || followers().next().is_none() {
+                continue;
+            }
+            relayed.insert(key);
+            let end_offset = partition.log().log_end_offset();
+            let next_offset = self.relay.beats.lock().next_offset(key, leader_epoch);
+            if next_offset != Some(end_offset) {
+                let span = Span { key, leader_epoch, offsets: next_offset.unwrap_or(end_offset)..end_offset };
+                tails.push(Tail { partition: partition.clone(), span, followers: followers().collect() });
+            }
+        }
+        self.relay.beats.lock().retain(|key| relayed.contains(key));
+        tails
+    }
+
+    /// Makes the beats for these tails. Whatever no object takes goes directly.
+    async fn send(self: &Arc<Self>, tails: Vec<Tail>) {
+        if tails.is_empty() {
+            return;
+        }
+        let mut rest: BTreeMap<_, _> = tails.iter().map(|tail| (tail.span.key, tail.span.clone())).collect();
+        let reading = self.clone();
+        let Ok((permit, objects)) =
+            self.relay.node.environment().blocking(move || reading.read(&tails)).await
+        else {
+            return;
+        };
+        for mut object in objects {
+            let beat = (permit == Permit::Relied).then(|| {
+                for span in &object.spans {
+                    if let Some(tail) =
+                        rest.remove(&span.key).filter(|tail| span.offsets.end < tail.offsets.end)
+                    {
+                        rest.insert(span.key, Span { offsets: span.offsets.end..tail.offsets.end, ..tail });
+                    }
+                }
+                self.relay.beats.lock().begin(std::mem::take(&mut object.spans), self.relay.now_ms())
+            });
+            let storing = self.clone();
+            self.relay.node.environment().spawn(Place::Control, move || storing.store(object, permit, beat));
+        }
+        if !rest.is_empty() {
+            let now_ms = self.relay.now_ms();
+            self.relay.change_beats(|beats| {
+                let beat = beats.begin(rest.into_values(), now_ms);
+                beats.stored(beat, BTreeMap::new());
+            });
+        }
+    }
+
+    /// Returns the objects to store; none if that would not pay, or if the store is failing. Waits for the disk.
+    fn read(&self, tails: &[Tail]) -> (Permit, Vec<Object>) {
+        let bounds = self.relay.node.environment().bounds();
+        let hand_over = self.relay.node.condition().hand_over();
+        let staying = tails.iter().filter(|tail| !tail.partition.is_handed_over(hand_over));
+        let pieces: Vec<_> =
+            staying.flat_map(|tail| objects::pieces(tail, bounds.relay_object_bytes_max)).collect();
+        let bytes = objects::batch_bytes(&pieces);
+        let has_room = self.storing_bytes.load(Relaxed) + bytes <= RELAY_STORING_BYTES_MAX;
+        if bytes < bounds.relay_object_bytes_min || !has_room {
+            return (Permit::Denied, Vec::new());
+        }
+        let permit = self.breaker.lock().permit(self.relay.now_ms());
+        let pieces = match permit {
+            Permit::Relied => &pieces[..],
+            Permit::Probe => &pieces[..1],
+            Permit::Denied => &[],
+        };
+        let objects = objects::read(pieces, bounds.relay_object_bytes_max).unwrap_or_else(|error| {
+            tracing::debug!("a beat of the relay goes directly: {error}");
+            if permit == Permit::Probe {
+                self.breaker.lock().ended(permit, false, self.relay.now_ms());
+            }
+            Vec::new()
+        });
+        (permit, objects)
+    }
+
+    /// Stores an object, and ends its beat. A probe has none.
+    async fn store(
+        self: Arc<Self>,
+        Object { bytes, sections, .. }: Object,
+        permit: Permit,
+        beat: Option<i64>,
+    ) {
+        let (relay, bytes) =
+            (&self.relay, Bytes::from_owner(Counted::new(bytes, self.storing_bytes.clone())));
+        let stored = match relay.next_key(&self.replicas) {
+            Some(key) => {
+                relay.requests.count(StoreRequest::Put, 1);
+                in_time(self.store.put(&key, bytes)).await.map(|()| key)
+            }
+            None => Err("no log directory has an id".to_owned()),
+        };
+        self.breaker.lock().ended(permit, stored.is_ok(), relay.now_ms());
+        if let Err(reason) = &stored {
+            relay.requests.fail(StoreRequest::Put, relay.node.node_id(), reason);
+        }
+        let Some(beat) = beat else { return };
+        relay.change_beats(|beats| match stored {
+            Ok(key) => {
+                let point = |(id, (bytes, checksum))| (id, Pointer { key: key.clone(), bytes, checksum });
+                beats.stored(beat, sections.into_iter().map(point).collect());
+            }
+            Err(_) => beats.failed(beat),
+        });
+    }
+}

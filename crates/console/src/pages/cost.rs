@@ -1,0 +1,115 @@
+//! The traffic between racks, its cost in a month, and what would lower it.
+
+use std::time::Duration;
+
+use klamm_client::AclOperation;
+use klamm_operations::cost::{self, Bill, Prices, Requests, TopicCost};
+use maud::{Markup, html};
+
+use super::facts::{LASTING, pending};
+use crate::address::Fields;
+use crate::problem::{Problem, Result};
+use crate::text::{self, per_second};
+use crate::view::listing::Listing;
+use crate::view::table::Column::{Long, Number};
+use crate::view::{Page, empty, facts, form, link, live, section};
+use crate::visit::Visit;
+
+/// The page shows the traffic of so long a time.
+const MEASURED: Duration = Duration::from_secs(3);
+
+pub(super) async fn show(visit: &Visit) -> Result<Page> {
+    visit.require(AclOperation::DescribeConfigs).await?;
+    let (cluster, fields) = (visit.cluster.clone(), &visit.fields);
+    let prices = prices(fields)?;
+    let find = async move { Ok(cost::measure(&cluster.background, MEASURED).await?) };
+    let content =
+        match visit.cluster.slow.get("cost", LASTING, find).await?.map(|measured| measured.bill(prices)) {
+            None => pending(),
+            Some(Ok(bill)) => html! { (summary(&bill)) (topics(visit, &bill)) (advice(visit, &bill)) },
+            Some(Err(reason)) => {
+                empty("No traffic between racks to show", html! { "The reason: " (reason) "." })
+            }
+        };
+    let usual = Prices::default();
+    let form = html! {
+        form.row method="get" {
+            (form::input(fields, "gb", "Price of a GB between racks", &usual.gigabyte.to_string()))
+            (form::input(fields, "put", "Of a million PUTs", &usual.million_puts.to_string()))
+            (form::input(fields, "get", "Of a million GETs", &usual.million_gets.to_string()))
+            button { "Use these prices" }
+        }
+    };
+    Ok(Page::new("Clients", html! { (form) (live("cost", content)) }))
+}
+
+fn prices(fields: &Fields) -> Result<Prices> {
+    let mut prices = Prices::default();
+    let named =
+        [("gb", &mut prices.gigabyte), ("put", &mut prices.million_puts), ("get", &mut prices.million_gets)];
+    for (name, price) in named.into_iter().filter(|(name, _)| !fields.get(name).trim().is_empty()) {
+        let parsed = Prices::parse(fields.get(name));
+        *price = parsed.map_err(|reason| Problem::invalid(format!("A price is wrong: {reason}.")))?;
+    }
+    Ok(prices)
+}
+
+fn is_estimate(cost: &TopicCost) -> bool {
+    cost.produced.is_estimate() || cost.consumed.is_estimate()
+}
+
+fn per_month(cost: &TopicCost) -> String {
+    format!("{}{:.2}", if is_estimate(cost) { "~" } else { "" }, cost.per_month)
+}
+
+fn summary(bill: &Bill) -> Markup {
+    let Requests { put, get, list, .. } = bill.requests;
+    html! {
+        @for gap in bill.gaps.iter().take(5) {
+            p.notice.warning { "Some traffic is missing: " (gap) "." }
+        }
+        (facts(&[
+            ("A month", &per_month(&bill.total)),
+            ("Producers", &bill.total.produced.shown()),
+            ("Replication", &bill.total.replicated.shown()),
+            ("Consumers", &bill.total.consumed.shown()),
+            ("Requests to the store", &format!("{:.1}/s, {:.2} a month", put + get + list, bill.requests_per_month)),
+        ]))
+        @if is_estimate(&bill.total) {
+            p.notice {
+                "~ marks an estimate: clients of unknown racks count as spread evenly over " (bill.racks) " racks. Set "
+                code { "klamm.rack.subnets" } " to measure them."
+            }
+        }
+    }
+}
+
+fn topics(visit: &Visit, bill: &Bill) -> Markup {
+    Listing::new(visit, &bill.topics)
+        .column(Long("Topic"), |cost| link("topics", &cost.topic))
+        .by("topic", |cost| &cost.topic)
+        .column(Number("Producers"), |cost| cost.produced.shown())
+        .by("producers", |cost| cost.produced.total())
+        .minor()
+        .column(Number("Replication"), |cost| cost.replicated.shown())
+        .by("replication", |cost| cost.replicated.total())
+        .column(Number("Consumers"), |cost| cost.consumed.shown())
+        .by("consumers", |cost| cost.consumed.total())
+        .minor()
+        .column(Number("Through the store"), |cost| per_second(cost.relayed))
+        .by("store", |cost| cost.relayed)
+        .minor()
+        .column(Number("A month"), per_month)
+        .by("cost", |cost| cost.per_month)
+        .or(empty("No traffic", "No topic was written or read in the last seconds."))
+}
+
+fn advice(visit: &Visit, bill: &Bill) -> Markup {
+    let table = Listing::new(visit, &bill.advice)
+        .named("advice")
+        .column(Long("Topic"), |advice| text::name(advice.topic.as_deref().unwrap_or("(all)")))
+        .column(Number("Saves a month"), |advice| format!("{:.2}", advice.saves_per_month))
+        .column(Long("Change"), |advice| &advice.text)
+        .or(empty("Nothing to save", "Neither relaying nor client.rack would lower this bill."));
+    section("Savings", table)
+}

@@ -1,0 +1,73 @@
+//! The broker that a lane fetches from: the replica in the mirror's rack, or else the leader.
+
+use klamm_client::BrokerConnection;
+use klamm_client::unstable::Nearby;
+use tokio::time::Instant;
+
+use super::limits::{FOLLOWER_PAUSE, FOLLOWER_SESSION};
+use super::site::Site;
+
+/// The choice of one lane, which outlasts its sessions.
+pub(super) struct Reader {
+    nearby: Option<Nearby>,
+    /// A follower may lag or lack what its leader has, so the leader is read for a while after any failure.
+    leader_until: Option<Instant>,
+    /// The end of the present session, if it reads a follower.
+    follower_until: Option<Instant>,
+    /// The fetch session at the broker that was read last, or 0.
+    pub(super) session_id: i32,
+}
+
+impl Reader {
+    pub(super) fn new(nearby: Option<Nearby>) -> Self {
+        Self { nearby, leader_until: None, follower_until: None, session_id: 0 }
+    }
+
+    /// Returns the connection for the next session, and the rack to name in its fetches.
+    pub(super) async fn choose(
+        &mut self,
+        source: &Site,
+        (leader_id, leader): (Option<i32>, &BrokerConnection),
+    ) -> (BrokerConnection, String) {
+        self.follower_until = None;
+        if self.leader_until.take_if(|until| *until <= Instant::now()).is_some() {
+            self.session_id = 0;
+        }
+        let Some(nearby) = self.nearby.clone().filter(|_| self.leader_until.is_none()) else {
+            return (leader.clone(), String::new());
+        };
+        if Some(nearby.broker_id) == leader_id {
+            return (leader.clone(), nearby.rack);
+        }
+        match source.admin.dedicated_connection(nearby.broker_id).await {
+            Ok(follower) => {
+                self.follower_until = Some(Instant::now() + FOLLOWER_SESSION);
+                (follower, nearby.rack)
+            }
+            Err(error) => {
+                tracing::info!(
+                    "{}: reading from the leader in place of the nearest replica: {error}",
+                    source.name()
+                );
+                self.failed();
+                (leader.clone(), String::new())
+            }
+        }
+    }
+
+    /// Notes that a fetch, or a partition in it, has failed.
+    pub(super) fn failed(&mut self) {
+        if self.nearby.is_some() && self.leader_until.is_none() {
+            (self.leader_until, self.session_id) = (Some(Instant::now() + FOLLOWER_PAUSE), 0);
+        }
+    }
+
+    pub(super) fn reads_follower(&self) -> bool {
+        self.follower_until.is_some()
+    }
+
+    /// Returns when the session has to end, so that the follower is tried again or checked.
+    pub(super) fn session_end(&self) -> Option<Instant> {
+        self.leader_until.or(self.follower_until)
+    }
+}

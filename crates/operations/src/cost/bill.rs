@@ -1,0 +1,326 @@
+//! Prices a measurement. All of this is pure.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::measurement::{Bytes, Counters, Measurement, Routes, TopicCounters};
+use crate::units::shown_bytes;
+
+/// Clouds bill a month as 730 hours, and a gigabyte as 2^30 bytes.
+const MONTH_SECONDS: f64 = 730.0 * 3600.0;
+const GIGABYTE: f64 = (1_u64 << 30) as f64;
+const MILLION: f64 = 1e6;
+/// A relayed topic gets a remark if more than this share of its replication goes directly.
+const DIRECT_SHARE_MAX: f64 = 0.1;
+/// A smaller saving in a month is not worth a line.
+const SAVING_MIN: f64 = 0.5;
+
+/// Prices in any one currency. The default has those of AWS and S3 Standard, in dollars.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize)]
+#[non_exhaustive]
+pub struct Prices {
+    /// For a gigabyte from one rack to another, both ends together.
+    pub gigabyte: f64,
+    /// For a million PUT or LIST requests.
+    pub million_puts: f64,
+    /// For a million GET requests.
+    pub million_gets: f64,
+}
+
+impl Default for Prices {
+    fn default() -> Self {
+        Self { gigabyte: 0.02, million_puts: 5.0, million_gets: 0.4 }
+    }
+}
+
+impl Prices {
+    /// Reads a price as people type it.
+    ///
+    /// # Errors
+    /// If it is no number, or below 0.
+    pub fn parse(text: &str) -> Result<f64, &'static str> {
+        let price =
+            text.trim().parse::<f64>().ok().filter(|price| price.is_finite() && price.is_sign_positive());
+        price.ok_or("expected a price such as 0.02")
+    }
+
+    fn of_bytes(&self, per_second: f64) -> f64 {
+        per_second * MONTH_SECONDS / GIGABYTE * self.gigabyte
+    }
+
+    /// Deleting is free in all three clouds.
+    fn of_requests(&self, Requests { put, get, list, .. }: Requests) -> f64 {
+        ((put + list) * self.million_puts + get * self.million_gets) * MONTH_SECONDS / MILLION
+    }
+}
+
+/// The relay's requests to the store in a second.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Requests {
+    /// Writes.
+    pub put: f64,
+    /// Reads.
+    pub get: f64,
+    /// Listings.
+    pub list: f64,
+    /// Removals.
+    pub delete: f64,
+}
+
+impl Requests {
+    pub(super) fn with(self, other: Self, combine: impl Fn(f64, f64) -> f64) -> Self {
+        Self {
+            put: combine(self.put, other.put),
+            get: combine(self.get, other.get),
+            list: combine(self.list, other.list),
+            delete: combine(self.delete, other.delete),
+        }
+    }
+}
+
+/// Bytes of clients that go from one rack to another in a second.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize)]
+#[non_exhaustive]
+pub struct Flow {
+    /// Those of clients whose rack is known.
+    pub measured: f64,
+    /// Those of all others, on the assumption that they are spread evenly over the racks.
+    pub estimated: f64,
+}
+
+impl Flow {
+    /// Returns both together.
+    pub fn total(self) -> f64 {
+        self.measured + self.estimated
+    }
+
+    /// Returns the rate for people, with a `~` if it rests on an estimate.
+    pub fn shown(self) -> String {
+        format!("{}{}/s", if self.is_estimate() { "~" } else { "" }, shown_bytes(self.total() as u64))
+    }
+
+    /// Whether any of it is estimated.
+    pub fn is_estimate(self) -> bool {
+        self.estimated >= 1.0
+    }
+}
+
+/// The traffic of one topic between racks, and its cost.
+#[derive(Debug, Clone, Default, PartialEq, Serialize)]
+#[non_exhaustive]
+pub struct TopicCost {
+    /// The topic.
+    pub topic: String,
+    /// Whether it has `klamm.replication.relay`.
+    pub is_relayed: bool,
+    /// From producers to leaders.
+    pub produced: Flow,
+    /// From leaders directly to followers.
+    pub replicated: Flow,
+    /// From brokers to consumers.
+    pub consumed: Flow,
+    /// The bytes that followers read from the store in a second. They cost nothing but the requests.
+    pub relayed: f64,
+    /// The cost of a month, with the topic's share of the requests to the store.
+    pub per_month: f64,
+}
+
+/// A change that would lower the bill, or the reason why one would not.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+#[non_exhaustive]
+pub struct Advice {
+    /// The topic; `None` for advice on all of them.
+    pub topic: Option<String>,
+    /// What it would save in a month; 0 if it would not pay.
+    pub saves_per_month: f64,
+    /// A sentence.
+    pub text: String,
+}
+
+/// The cost of a month of the measured traffic.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+#[non_exhaustive]
+pub struct Bill {
+    /// The prices that it uses.
+    pub prices: Prices,
+    /// The number of racks that have a broker.
+    pub racks: usize,
+    /// The topics with traffic, the dearest first.
+    pub topics: Vec<TopicCost>,
+    /// Their sum, and the requests that belong to no topic. It has no name.
+    pub total: TopicCost,
+    /// The relay's requests.
+    pub requests: Requests,
+    /// The cost of those requests in a month.
+    pub requests_per_month: f64,
+    /// The largest saving first.
+    pub advice: Vec<Advice>,
+    /// A sentence for each broker whose traffic is missing.
+    pub gaps: Vec<String>,
+}
+
+impl Measurement {
+    /// Returns the bill.
+    ///
+    /// # Errors
+    /// A sentence, if there is nothing to measure between.
+    pub fn bill(&self, prices: Prices) -> Result<Bill, String> {
+        if self.racks < 2 {
+            return Err(
+                "the brokers are not in two or more racks; set broker.rack on each to its zone".to_owned()
+            );
+        }
+        if self.brokers.is_empty() {
+            return Err(format!("no broker has told its traffic: {}", self.gaps.join("; ")));
+        }
+        let add = |one: f64, other: f64| one + other;
+        let requests =
+            self.brokers.iter().fold(Requests::default(), |sum, broker| sum.with(broker.requests, add));
+        let mut topics: BTreeMap<&str, TopicCounters> = BTreeMap::new();
+        for on_broker in self.brokers.iter().flat_map(|broker| &broker.topics) {
+            let sum = topics.entry(&on_broker.topic).or_default();
+            sum.topic.clone_from(&on_broker.topic);
+            (sum.is_relayed, sum.bytes) =
+                (sum.is_relayed || on_broker.is_relayed, sum.bytes.with(on_broker.bytes, add));
+        }
+        topics.retain(|_, TopicCounters { bytes, .. }| {
+            bytes.produced.sum() + bytes.consumed.sum() + bytes.replicated.sum() > 0.0
+        });
+        let all = topics.values().fold(Bytes::default(), |sum, topic| sum.with(topic.bytes, add));
+        let requests_per_month = prices.of_requests(requests);
+        let per_relayed_byte = requests_per_month / all.replicated.store.max(1.0);
+        let cost = |topic: &TopicCounters| {
+            self.cost(topic, &prices, topic.bytes.replicated.store * per_relayed_byte)
+        };
+        let mut costs: Vec<_> = topics.values().map(cost).collect();
+        costs.sort_by(|one, other| other.per_month.total_cmp(&one.per_month));
+        let mut advice: Vec<_> = topics.values().flat_map(|topic| self.advise(topic, &prices)).collect();
+        advice.extend(self.advise_relay_for_all(&advice, &prices));
+        advice.sort_by(|one, other| other.saves_per_month.total_cmp(&one.saves_per_month));
+        let total =
+            self.cost(&TopicCounters { bytes: all, ..TopicCounters::default() }, &prices, requests_per_month);
+        let (racks, gaps) = (self.racks, self.gaps.clone());
+        Ok(Bill { prices, racks, topics: costs, total, requests, requests_per_month, advice, gaps })
+    }
+
+    fn flow(&self, routes: Routes) -> Flow {
+        Flow { measured: routes.other_rack, estimated: routes.unknown * (1.0 - 1.0 / self.racks as f64) }
+    }
+
+    fn cost(&self, counters: &TopicCounters, prices: &Prices, requests_per_month: f64) -> TopicCost {
+        let Bytes { produced, replicated, consumed } = counters.bytes;
+        let (relayed, [produced, replicated, consumed]) =
+            (replicated.store, [produced, replicated, consumed].map(|routes| self.flow(routes)));
+        let per_month =
+            prices.of_bytes(produced.total() + replicated.total() + consumed.total()) + requests_per_month;
+        let (topic, is_relayed) = (counters.topic.clone(), counters.is_relayed);
+        TopicCost { topic, is_relayed, produced, replicated, consumed, relayed, per_month }
+    }
+
+    fn advise(&self, topic: &TopicCounters, prices: &Prices) -> impl Iterator<Item = Advice> {
+        let advice = [self.advise_relay(topic, prices), self.advise_rack(topic, prices)];
+        advice.into_iter().flatten().map(|(saves_per_month, text)| Advice {
+            topic: Some(topic.topic.clone()),
+            saves_per_month,
+            text,
+        })
+    }
+
+    fn advise_relay(&self, topic: &TopicCounters, prices: &Prices) -> Option<(f64, String)> {
+        let Routes { other_rack: direct, store, .. } = topic.bytes.replicated;
+        if is_clusters_own(topic) || prices.of_bytes(direct) < SAVING_MIN {
+            return None;
+        }
+        if topic.is_relayed {
+            let share = direct / (direct + store);
+            let text = format!(
+                "it is relayed, but {:.0} % of its replication goes directly: a broker leads less than {}, a follower \
+                 catches up, or the store fails (see klamm doctor)",
+                share * 100.0,
+                self.shown_relay_rate_min(),
+            );
+            return (share > DIRECT_SHARE_MAX).then_some((0.0, text));
+        }
+        Some(match self.relay_saving(prices, |other| other.topic == topic.topic) {
+            saving if saving >= SAVING_MIN => (saving, self.relay_text("klamm.replication.relay=true")),
+            _ => (
+                0.0,
+                format!("relaying it would not pay: that needs {} on a broker", self.shown_relay_rate_min()),
+            ),
+        })
+    }
+
+    /// Topics that are too small by themselves may pay together, since they share the objects.
+    fn advise_relay_for_all(&self, single: &[Advice], prices: &Prices) -> Option<Advice> {
+        let saves_per_month = self.relay_saving(prices, |topic| !is_clusters_own(topic));
+        let alone =
+            |advice: &Advice| self.relay_saving(prices, |topic| Some(&topic.topic) == advice.topic.as_ref());
+        let best_alone =
+            single.iter().filter(|advice| advice.saves_per_month > 0.0).map(alone).fold(0.0, f64::max);
+        let text = self.relay_text("klamm.replication.relay=true on all topics together");
+        (saves_per_month >= best_alone + SAVING_MIN).then_some(Advice { topic: None, saves_per_month, text })
+    }
+
+    fn relay_text(&self, change: &str) -> String {
+        let needs = match self.brokers.iter().all(|broker| broker.has_store) {
+            true => "",
+            false => "; the brokers need the store of tiered storage first",
+        };
+        format!("{change}, which delays acknowledgements by up to a second{needs}")
+    }
+
+    /// Returns what relaying these topics too would save in a month.
+    fn relay_saving(&self, prices: &Prices, is_added: impl Fn(&TopicCounters) -> bool) -> f64 {
+        let saving = |broker: &Counters| {
+            let sum = |is_meant: &dyn Fn(&TopicCounters) -> bool, bytes: fn(&Bytes) -> f64| -> f64 {
+                broker.topics.iter().filter(|topic| is_meant(topic)).map(|topic| bytes(&topic.bytes)).sum()
+            };
+            let is_relayed_then = |topic: &TopicCounters| topic.is_relayed || is_added(topic);
+            let rate_min = relay_rate_min(broker);
+            if sum(&|topic| topic.is_relayed, |bytes| bytes.produced.sum()) >= rate_min {
+                let is_new = |topic: &TopicCounters| !topic.is_relayed && is_added(topic);
+                return prices.of_bytes(sum(&is_new, |bytes| bytes.replicated.other_rack));
+            }
+            if sum(&is_relayed_then, |bytes| bytes.produced.sum()) < rate_min {
+                return 0.0;
+            }
+            let put = 1000.0 / broker.beat_ms;
+            let readers = self.brokers.iter().filter(|other| other.rack != broker.rack).count();
+            let requests = Requests { put, get: put * readers as f64, ..Requests::default() };
+            prices.of_bytes(sum(&is_relayed_then, |bytes| bytes.replicated.other_rack))
+                - prices.of_requests(requests)
+        };
+        self.brokers.iter().map(saving).sum()
+    }
+
+    fn shown_relay_rate_min(&self) -> String {
+        let rate_min = self.brokers.iter().map(relay_rate_min).fold(0.0, f64::max);
+        format!("{}/s in relayed topics", shown_bytes(rate_min as u64))
+    }
+
+    fn advise_rack(&self, topic: &TopicCounters, prices: &Prices) -> Option<(f64, String)> {
+        let consumed = self.flow(topic.bytes.consumed);
+        // Consumers in a rack without a replica have to read across in any case.
+        let unavoidable = topic.bytes.consumed.sum() * (1.0 - self.coverage.get(&topic.topic)?);
+        let saving = prices.of_bytes(consumed.total() - unavoidable);
+        let selector = match self.brokers.iter().all(|broker| broker.selects_replicas_by_rack) {
+            true => "",
+            false => {
+                ", and replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector on the brokers"
+            }
+        };
+        let estimate = if consumed.is_estimate() { " (an estimate)" } else { "" };
+        (saving >= SAVING_MIN).then(|| (saving, format!("client.rack on its consumers{selector}{estimate}")))
+    }
+}
+
+/// Returns the bytes in a second below which a broker sends its relayed topics directly.
+fn relay_rate_min(broker: &Counters) -> f64 {
+    broker.object_bytes_min * 1000.0 / broker.beat_ms
+}
+
+fn is_clusters_own(topic: &TopicCounters) -> bool {
+    topic.topic.starts_with("__")
+}

@@ -1,0 +1,143 @@
+//! The brokers' counters of bytes between racks, as rates.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use klamm_client::{Admin, Topic};
+use klamm_protocol::extensions::facts;
+use serde::Deserialize;
+
+use super::Requests;
+use crate::Operation;
+use crate::nodes::{Answers, ask_all};
+
+/// The traffic of all brokers that could be measured.
+#[derive(Debug, Clone)]
+pub struct Measurement {
+    /// Their counters hold bytes and requests for each second.
+    pub(super) brokers: Vec<Counters>,
+    /// The number of racks that have a broker.
+    pub(super) racks: usize,
+    /// For each topic, the share of racks that have a replica, as a mean over its partitions.
+    pub(super) coverage: BTreeMap<String, f64>,
+    /// A sentence for each broker whose traffic is missing.
+    pub(super) gaps: Vec<String>,
+}
+
+/// A broker's fact `racks`.
+#[derive(Debug, Clone, Default, Deserialize)]
+pub(super) struct Counters {
+    pub(super) uptime_ms: i64,
+    pub(super) since_ms: i64,
+    pub(super) rack: Option<String>,
+    pub(super) has_store: bool,
+    pub(super) selects_replicas_by_rack: bool,
+    pub(super) beat_ms: f64,
+    pub(super) object_bytes_min: f64,
+    pub(super) requests: Requests,
+    pub(super) topics: Vec<TopicCounters>,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+pub(super) struct TopicCounters {
+    pub(super) topic: String,
+    pub(super) is_relayed: bool,
+    pub(super) bytes: Bytes,
+}
+
+#[derive(Debug, Clone, Copy, Default, Deserialize)]
+pub(super) struct Bytes {
+    pub(super) produced: Routes,
+    pub(super) consumed: Routes,
+    pub(super) replicated: Routes,
+}
+
+#[derive(Debug, Clone, Copy, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Routes {
+    pub(super) same_rack: f64,
+    pub(super) other_rack: f64,
+    pub(super) unknown: f64,
+    pub(super) store: f64,
+}
+
+impl Routes {
+    pub(super) fn sum(self) -> f64 {
+        self.same_rack + self.other_rack + self.unknown + self.store
+    }
+
+    fn with(self, other: Self, combine: impl Fn(f64, f64) -> f64) -> Self {
+        Self {
+            same_rack: combine(self.same_rack, other.same_rack),
+            other_rack: combine(self.other_rack, other.other_rack),
+            unknown: combine(self.unknown, other.unknown),
+            store: combine(self.store, other.store),
+        }
+    }
+}
+
+impl Bytes {
+    pub(super) fn with(self, other: Self, combine: impl Fn(f64, f64) -> f64 + Copy) -> Self {
+        Self {
+            produced: self.produced.with(other.produced, combine),
+            consumed: self.consumed.with(other.consumed, combine),
+            replicated: self.replicated.with(other.replicated, combine),
+        }
+    }
+}
+
+impl Counters {
+    /// Returns the rates since an earlier reading of the same process, or since its start.
+    pub(super) fn rates_since(mut self, earlier: Option<&Self>) -> Self {
+        let start = Self::default();
+        let earlier = earlier.filter(|earlier| earlier.since_ms == self.since_ms).unwrap_or(&start);
+        let seconds = (self.uptime_ms - earlier.uptime_ms).max(1) as f64 / 1000.0;
+        // The counters of a topic that was created again have fallen, and count from 0.
+        let rate = |now: f64, before: f64| if now >= before { now - before } else { now } / seconds;
+        let before: BTreeMap<_, _> = earlier.topics.iter().map(|topic| (&topic.topic, topic.bytes)).collect();
+        for topic in &mut self.topics {
+            topic.bytes = topic.bytes.with(before.get(&topic.topic).copied().unwrap_or_default(), rate);
+        }
+        self.requests = self.requests.with(earlier.requests, rate);
+        self
+    }
+}
+
+/// Measures the traffic for this long. With no time at all, it takes each broker's mean since its start.
+#[inline(never)]
+pub fn measure(admin: &Admin, time: Duration) -> Operation<'_, Measurement> {
+    Box::pin(async move {
+        let mut earlier = Answers::<Counters>::new();
+        if !time.is_zero() {
+            earlier = ask_all(admin, facts::RACKS).await?;
+            tokio::time::sleep(time).await;
+        }
+        let (mut brokers, mut gaps) = (Vec::new(), Vec::new());
+        for (id, answer) in ask_all::<Counters>(admin, facts::RACKS).await? {
+            gaps.extend(answer.why_unknown().map(|why| format!("broker {id} {why}")));
+            match answer.known() {
+                Some(now) if now.rack.is_none() => gaps.push(format!("broker {id} has no broker.rack")),
+                Some(now) => {
+                    brokers.push(now.clone().rates_since(earlier.get(&id).and_then(|it| it.known())))
+                }
+                None => {}
+            }
+        }
+        let nodes = admin.describe_cluster(true).await?.brokers.into_iter();
+        let rack_of: BTreeMap<_, _> =
+            nodes.filter_map(|node| Some((node.broker.id, node.broker.rack?))).collect();
+        let racks = rack_of.values().collect::<BTreeSet<_>>().len();
+        let topics = admin.list_topics(true).await?;
+        let coverage =
+            topics.iter().map(|topic| (topic.name.to_string(), mean_racks(topic, &rack_of) / racks as f64));
+        Ok(Measurement { brokers, racks, coverage: coverage.collect(), gaps })
+    })
+}
+
+/// Returns the number of racks that have a replica, as a mean over the partitions.
+fn mean_racks(topic: &Topic, rack_of: &BTreeMap<i32, String>) -> f64 {
+    let racks = topic.partitions.iter().map(|partition| {
+        partition.replicas.iter().filter_map(|id| rack_of.get(id)).collect::<BTreeSet<_>>().len()
+    });
+    racks.sum::<usize>() as f64 / topic.partitions.len().max(1) as f64
+}

@@ -1,0 +1,116 @@
+use super::measurement::{Bytes, Counters, Routes, TopicCounters};
+use super::*;
+
+const MIB: f64 = (1 << 20) as f64;
+
+/// A topic that a broker leads at this rate, with three replicas in three racks, and one group of unknown racks.
+fn topic(name: &str, rate: f64) -> TopicCounters {
+    let unknown = Routes { unknown: rate, ..Routes::default() };
+    let replicated = Routes { other_rack: 2.0 * rate, ..Routes::default() };
+    TopicCounters {
+        topic: name.to_owned(),
+        is_relayed: false,
+        bytes: Bytes { produced: unknown, consumed: unknown, replicated },
+    }
+}
+
+fn broker(rack: &str, topics: &[TopicCounters]) -> Counters {
+    Counters {
+        rack: Some(rack.to_owned()),
+        has_store: true,
+        selects_replicas_by_rack: true,
+        beat_ms: 200.0,
+        object_bytes_min: MIB / 4.0,
+        topics: topics.to_vec(),
+        ..Counters::default()
+    }
+}
+
+fn three_brokers(topics: &[TopicCounters]) -> Measurement {
+    Measurement {
+        brokers: ["a", "b", "c"].map(|rack| broker(rack, topics)).into(),
+        racks: 3,
+        coverage: topics.iter().map(|topic| (topic.topic.clone(), 1.0)).collect(),
+        gaps: Vec::new(),
+    }
+}
+
+/// Returns the topic, the rounded saving and the first word of each piece of advice.
+fn advice(bill: &Bill) -> Vec<(&str, i64, &str)> {
+    let shown = bill.advice.iter().map(|advice| {
+        let word = advice.text.split([' ', ',']).next().unwrap();
+        (advice.topic.as_deref().unwrap_or("*"), advice.saves_per_month.round() as i64, word)
+    });
+    shown.collect()
+}
+
+#[test]
+fn a_month_is_priced_and_clients_of_unknown_racks_are_estimated() {
+    // 1 MiB/s is 2,566.4 GB in 730 hours, or 51.33 dollars. The brokers lead 30 MiB/s.
+    let bill = three_brokers(&[topic("orders", 10.0 * MIB)]).bill(Prices::default()).unwrap();
+    let orders = &bill.topics[0];
+    let shown = [orders.produced, orders.replicated, orders.consumed].map(Flow::shown);
+    assert_eq!(shown, ["~21.0 MB/s", "62.9 MB/s", "~21.0 MB/s"]);
+    assert_eq!(orders.per_month.round(), 5133.0);
+    // Each broker would pay 65.70 for 5 PUTs a second, and 10.51 for 10 GETs.
+    assert_eq!(
+        advice(&bill),
+        [("orders", 3080 - 229, "klamm.replication.relay=true"), ("orders", 1027, "client.rack")]
+    );
+}
+
+#[test]
+fn small_topics_pay_only_together_and_the_clusters_own_never() {
+    let mut topics = [topic("a", MIB), topic("b", MIB), topic("__consumer_offsets", 10.0 * MIB)];
+    topics.iter_mut().for_each(|topic| topic.bytes.consumed = Routes::default());
+    let bill = three_brokers(&topics).bill(Prices::default()).unwrap();
+    assert_eq!(
+        advice(&bill),
+        [("*", 616 - 229, "klamm.replication.relay=true"), ("a", 0, "relaying"), ("b", 0, "relaying")]
+    );
+}
+
+#[test]
+fn a_relayed_topic_pays_for_the_requests_and_is_named_if_it_goes_directly() {
+    let relayed = |name, direct: f64, store: f64| {
+        let replicated = Routes { other_rack: direct * MIB, store: store * MIB, ..Routes::default() };
+        TopicCounters {
+            is_relayed: true,
+            bytes: Bytes { replicated, ..Bytes::default() },
+            ..topic(name, 0.0)
+        }
+    };
+    let mut measurement = three_brokers(&[relayed("well", 0.0, 3.0), relayed("ill", 1.0, 1.0)]);
+    measurement.brokers[0].requests.put = 10.0;
+    let bill = measurement.bill(Prices::default()).unwrap();
+    let costs: Vec<_> = bill.topics.iter().map(|topic| (&*topic.topic, topic.per_month.round())).collect();
+    assert_eq!((costs, bill.total.per_month.round()), (vec![("ill", 187.0), ("well", 99.0)], 285.0));
+    assert!(bill.advice[0].text.starts_with("it is relayed, but 50 %"), "{:?}", bill.advice);
+    assert_eq!(bill.advice.len(), 1);
+}
+
+#[test]
+fn a_rack_without_a_replica_saves_nothing_by_client_rack() {
+    let mut lone = topic("lone", 10.0 * MIB);
+    lone.bytes.replicated = Routes::default();
+    let mut measurement = three_brokers(&[lone]);
+    measurement.coverage.insert("lone".to_owned(), 1.0 / 3.0);
+    assert_eq!(advice(&measurement.bill(Prices::default()).unwrap()), []);
+}
+
+#[test]
+fn rates_survive_a_restart_and_a_topic_that_is_created_again() {
+    let reading =
+        |since_ms, uptime_ms, bytes| Counters { since_ms, uptime_ms, ..broker("a", &[topic("t", bytes)]) };
+    let earlier = reading(1, 8000, 500.0);
+    let rate = |now: Counters| now.rates_since(Some(&earlier)).topics[0].bytes.produced.unknown;
+    let readings = [reading(1, 10_000, 700.0), reading(1, 10_000, 60.0), reading(2, 1000, 600.0)];
+    assert_eq!(readings.map(rate), [100.0, 30.0, 600.0]);
+}
+
+#[test]
+fn a_cluster_in_one_rack_has_no_bill() {
+    let refusal = Measurement { racks: 1, ..three_brokers(&[]) }.bill(Prices::default()).unwrap_err();
+    assert!(refusal.contains("broker.rack"));
+    assert!(["-1", "NaN", "inf", "0,02", ""].iter().all(|text| Prices::parse(text).is_err()));
+}
