@@ -417,9 +417,11 @@ pub(crate) const METRICS_BACKUPS_MAX: usize = 1000;
 pub(crate) const METRICS_BACKUP_READ_BYTES: usize = 1 << 20;
 
 /// The time from the announcement of a planned election to the election, and for which its leaders hold `acks=1` back.
-pub(crate) const ANNOUNCEMENT_MS: u64 = 300;
+pub(crate) const ANNOUNCEMENT_MS: u64 = 500;
 pub(crate) const ANNOUNCED_HOLD_MS: u64 = 2000;
 
+/// The pause before a partition that found no room or no descriptor is created again.
+pub(crate) const UNOPENED_RETRY_MS: u64 = 1000;
 /// The time between two beats of the relay.
 pub(crate) const RELAY_BEAT_MS: u64 = 200;
 /// The time for a request of the relay to the store. After it, the records go directly.

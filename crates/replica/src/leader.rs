@@ -268,6 +268,17 @@ impl Leader {
         LeaderStep { proposal, ..step }
     }
 
+    /// Proposes an ISR without the followers that end before an offset, so that a planned election cannot choose one.
+    /// It proposes nothing unless another follower remains.
+    pub fn leave_behind(&mut self, offset: i64) -> LeaderStep {
+        let has_all = |id: &i32| {
+            *id == self.broker_id || self.followers.get(id).is_some_and(|state| state.end_offset >= offset)
+        };
+        let kept: Vec<i32> = self.isr.iter().copied().filter(has_all).collect();
+        let is_of_use = self.pending.is_none() && kept.len() > 1 && kept.len() < self.isr.len();
+        LeaderStep { proposal: is_of_use.then(|| self.propose(kept)), ..LeaderStep::default() }
+    }
+
     /// Applies the controller's answer. It is ignored if its proposal is no longer pending, since
     /// newer metadata has then overtaken it.
     pub fn proposal_answered(

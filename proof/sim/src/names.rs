@@ -23,3 +23,6 @@ pub(crate) fn partitions() -> Vec<TopicPartition> {
     let of = |topic| (0..PARTITIONS).map(move |index| TopicPartition::new(topic, index));
     TOPICS.iter().flat_map(of).collect()
 }
+
+/// A part of the keys of all the relay's objects.
+pub(crate) const RELAY_FOLDER: &str = "/klamm-relay/";

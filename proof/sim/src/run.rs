@@ -186,7 +186,11 @@ impl Run {
             relay.judge_calm(&nodes.collect::<Vec<_>>())?;
         }
         self.workload.store.iter().for_each(Store::heal);
-        if self.workload.is_stranded && self.without.clients.is_empty() {
+        // A slow follower stays in sync. With flushes each write then takes up to two seconds, and a transaction of
+        // several writes takes longer than these clients' time-outs allow.
+        let outlasts_timeouts =
+            self.is_durable && self.schedule.has_slow_node() && self.workload.suite().is_transactional();
+        if self.workload.is_stranded && self.without.clients.is_empty() && !outlasts_timeouts {
             self.workload.demand_progress().await?;
         }
         if self.workload.suite() != Suite::Transactions {

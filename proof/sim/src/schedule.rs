@@ -92,6 +92,10 @@ impl Schedule {
         self.steps.iter().any(|step| step.what.is_of_disk())
     }
 
+    pub(crate) fn has_slow_node(&self) -> bool {
+        self.steps.iter().any(|step| matches!(step.what, Misfortune::Sick { sickness: Sickness::Slow, .. }))
+    }
+
     /// Whether sockets have to take descriptors.
     pub(crate) fn has_storm(&self) -> bool {
         self.steps.iter().any(|step| matches!(step.what, Misfortune::Storm { .. }))

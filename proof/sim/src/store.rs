@@ -13,6 +13,7 @@ use klamm_log::remote::{Bytes, RemoteStore, StoreError, StoreReply};
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
+use crate::names::RELAY_FOLDER;
 use crate::plants::{Plant, Plants};
 use crate::random::Dice;
 use crate::trace::Trace;
@@ -21,9 +22,6 @@ use crate::trace::Trace;
 pub(crate) const LATE_MS_MAX: u64 = 5000;
 /// Outages last a multiple of this.
 const OUTAGE_MS: u64 = 1500;
-
-/// A part of the keys of all the relay's objects.
-pub(crate) const RELAY_FOLDER: &str = "/klamm-relay/";
 
 type Objects = BTreeMap<String, Bytes>;
 

@@ -53,6 +53,11 @@ pub(crate) trait Publisher {
         image: Arc<MetadataImage>,
         delta: Option<MetadataDelta>,
     ) -> Pin<Box<dyn Future<Output = ()> + '_>>;
+
+    /// Whether it wants the same image again in a moment, because a part of it could not be applied.
+    fn is_unfinished(&self) -> bool {
+        false
+    }
 }
 
 /// The metadata log can no longer be followed: the node must stop.

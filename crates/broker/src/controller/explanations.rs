@@ -228,13 +228,14 @@ impl Changes {
             Cause::Request(api) => return format!("of the request {api}"),
             Cause::Followers if self.left.is_empty() => return "followers have caught up".to_owned(),
             Cause::Followers => {
-                return "followers did not catch up within replica.lag.time.max.ms".to_owned();
+                return "followers did not catch up within replica.lag.time.max.ms, or before a hand-over"
+                    .to_owned();
             }
             Cause::Periodic if self.unclean.0 > 0 => {
                 return "unclean.leader.election.enable allows it".to_owned();
             }
             Cause::Periodic => {
-                return "preferred leaders are in sync again (auto.leader.rebalance.enable)".to_owned();
+                return "preferred leaders are in sync again (auto.leader.rebalance.enable), or a broker is in maintenance".to_owned();
             }
             Cause::Upkeep => return "of the controller's upkeep".to_owned(),
             Cause::Registration { broker_id } => (broker_id, "has started again"),

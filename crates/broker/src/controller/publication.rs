@@ -2,11 +2,14 @@
 //! take long and elections must not wait for it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use klamm_metadata::{MetadataDelta, MetadataImage};
 use tokio::sync::mpsc;
+use tokio::time::timeout;
 
 use super::driver::Publisher;
+use crate::limits::UNOPENED_RETRY_MS;
 
 /// What is called when a decision is committed, and the image that has it is published.
 pub(super) type Answer = Box<dyn FnOnce() + Send>;
@@ -28,7 +31,21 @@ pub(super) async fn publish_all(
 ) {
     let mut published: Option<Arc<MetadataImage>> = None;
     let mut waiting = Vec::new();
-    while publications.recv_many(&mut waiting, usize::MAX).await > 0 {
+    loop {
+        let receiving = publications.recv_many(&mut waiting, usize::MAX);
+        let count = match published.clone().filter(|_| publisher.is_unfinished()) {
+            None => receiving.await,
+            Some(image) => match timeout(Duration::from_millis(UNOPENED_RETRY_MS), receiving).await {
+                Ok(count) => count,
+                Err(_) => {
+                    publisher.publish(image, Some(MetadataDelta::default())).await;
+                    continue;
+                }
+            },
+        };
+        if count == 0 {
+            return;
+        }
         if waiting.len() > waiting_max {
             waiting = vec![merged(published.as_ref(), waiting)];
         }

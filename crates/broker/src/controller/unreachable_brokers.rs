@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use futures_util::future::{join, join_all};
 use klamm_metadata::cluster::BrokerRegistration;
 use tokio::sync::watch::Receiver;
@@ -52,6 +53,29 @@ pub(crate) async fn watch(client: Arc<ControllerClient>) {
             reached.extend(answering.into_iter().map(|id| (id, Instant::now())));
         }
         sleep(timeout / 20).await;
+    }
+}
+
+/// Looks each broker up when it registers, so that a slow name server does not delay its examination.
+pub(crate) async fn look_up_brokers(client: Arc<ControllerClient>) {
+    let (node, mut known) = (client.node(), BTreeMap::new());
+    let mut images = node.image_changes();
+    loop {
+        let image = node.image().clone();
+        for broker in image
+            .cluster
+            .brokers()
+            .filter(|broker| known.insert(broker.id, broker.epoch) != Some(broker.epoch))
+        {
+            for endpoint in &broker.endpoints {
+                // The look-up goes on without its caller.
+                let _ = node.environment().network.resolve(&endpoint.host, endpoint.port).now_or_never();
+            }
+        }
+        drop(image);
+        if images.changed().await.is_err() {
+            return;
+        }
     }
 }
 

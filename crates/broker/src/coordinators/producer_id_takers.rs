@@ -81,7 +81,8 @@ impl ProducerIdTakers {
             taken.refused += 1;
             return Err(TooManyIds { is_first: taken.refused == 1 });
         }
-        taken.count += 1;
+        // The limit may have been raised.
+        (taken.count, taken.refused) = (taken.count + 1, 0);
         Ok(())
     }
 

@@ -65,12 +65,18 @@ fn begin((name, wishes): (String, Vec<Wish>)) -> Begun {
 }
 
 /// Writes the new log starts down, so that no crash brings the records back. Waits for the disk.
-fn store(replicas: &Replicas, topics: Vec<Begun>) -> Vec<Begun> {
-    let moved = topics.iter().flat_map(|(_, begun)| begun).filter_map(|(_, begun)| begun.as_ref().ok());
-    let logs: Vec<_> = moved.map(|(partition, _)| Arc::clone(&partition.log())).collect();
-    // A deletion is the way to free a full disk, so it succeeds all the same. A later checkpoint then stores it.
+fn store(replicas: &Replicas, mut topics: Vec<Begun>) -> Vec<Begun> {
+    let all = topics.iter_mut().flat_map(|(_, begun)| begun).map(|(_, begun)| begun);
+    let moved: Vec<_> = all.filter(|begun| begun.is_ok()).collect();
+    let logs: Vec<_> = moved
+        .iter()
+        .flat_map(|begun| begun.iter())
+        .map(|(partition, _)| Arc::clone(&partition.log()))
+        .collect();
+    // The deletion holds until a crash all the same, so it frees a full disk, and its repetition then succeeds.
     if let Err(error) = replicas.log_dirs().checkpoint_starts_of(&logs) {
         replicas.note_storage_error(&error);
+        moved.into_iter().for_each(|begun| *begun = Err(ErrorCode::KAFKA_STORAGE_ERROR));
     }
     topics
 }

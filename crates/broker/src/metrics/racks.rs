@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use klamm_config::Layers;
 use serde_json::{Map, Value, json};
 
 use super::exposition::{Kind, Page};
@@ -64,6 +65,7 @@ pub(super) fn fact(metrics: &Metrics) -> Value {
         "uptime_ms": node.environment().clock.monotonic_ms() - metrics.started_monotonic_ms,
         "since_ms": metrics.started_ms,
         "rack": node.rack(),
+        "subnet_racks": subnet_racks(&node.layers()),
         "has_store": replicas.relay().is_some(),
         "selects_replicas_by_rack": node.config().selects_replicas_by_rack(),
         "beat_ms": crate::limits::RELAY_BEAT_MS,
@@ -71,4 +73,10 @@ pub(super) fn fact(metrics: &Metrics) -> Value {
         "requests": Map::from_iter(requests),
         "topics": Value::from_iter(topics),
     })
+}
+
+/// Returns the racks that `klamm.rack.subnets` names.
+fn subnet_racks(layers: &Layers) -> Vec<String> {
+    let text = layers.text("klamm.rack.subnets").unwrap_or_default();
+    text.split(',').filter_map(|entry| Some(entry.split_once('=')?.1.trim().to_owned())).collect()
 }

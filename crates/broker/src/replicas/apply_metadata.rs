@@ -32,6 +32,8 @@ pub(crate) struct MetadataPublisher {
     dependents: Arc<dyn Dependents>,
     /// Whether the latest metadata had this incarnation of the broker.
     is_registered: bool,
+    /// The partitions that could not be created for lack of room or descriptors. Each image tries them again.
+    unopened: BTreeSet<TopicIdPartition>,
 }
 
 /// A partition that is to be here.
@@ -59,6 +61,10 @@ impl Publisher for MetadataPublisher {
         let delta = delta.unwrap_or_else(|| everything(&image));
         Box::pin(self.follow(image, delta))
     }
+
+    fn is_unfinished(&self) -> bool {
+        !self.unopened.is_empty()
+    }
 }
 
 /// Returns the delta from an empty image to this one.
@@ -76,11 +82,14 @@ fn everything(image: &MetadataImage) -> MetadataDelta {
 
 impl MetadataPublisher {
     pub(crate) fn new(replicas: Arc<Replicas>, dependents: Arc<dyn Dependents>) -> Self {
-        Self { replicas, dependents, is_registered: false }
+        Self { replicas, dependents, is_registered: false, unopened: BTreeSet::new() }
     }
 
     /// Applies one image. The order of the steps is what the module's head promises.
-    async fn follow(&mut self, image: Arc<MetadataImage>, delta: MetadataDelta) {
+    async fn follow(&mut self, image: Arc<MetadataImage>, mut delta: MetadataDelta) {
+        delta
+            .changed_partitions
+            .extend(self.unopened.iter().filter(|id| image.topics.partition(**id).is_some()));
         let replicas = self.replicas.clone();
         let _following = replicas.hold_metadata().await;
         // Settings come first: a partition that is created or led below must start with the new
@@ -245,12 +254,12 @@ impl MetadataPublisher {
 
     /// Opens or creates the partitions that are to be here and are not yet.
     async fn create_missing(
-        &self,
+        &mut self,
         image: &MetadataImage,
         changed: &BTreeSet<TopicIdPartition>,
         hosted: &mut HostedTopics,
     ) {
-        let wanted = self.missing(image, changed, hosted);
+        let (wanted, told) = (self.missing(image, changed, hosted), std::mem::take(&mut self.unopened));
         if wanted.is_empty() {
             return;
         }
@@ -260,10 +269,12 @@ impl MetadataPublisher {
             .replicas
             .node()
             .environment()
-            .blocking(move || open_all(&dirs, wanted, clock.now_ms()))
+            .blocking(move || open_all(&dirs, wanted, &told, clock.now_ms()))
             .await;
         let mut by_topic: BTreeMap<(Arc<str>, Uuid), Vec<Arc<Partition>>> = BTreeMap::new();
-        for (wanted, replica) in opened.unwrap_or_default() {
+        let (opened, unopened) = opened.unwrap_or_default();
+        self.unopened = unopened;
+        for (wanted, replica) in opened {
             let Wanted { name, id, settings, .. } = wanted;
             let environment = self.replicas.node().environment().clone();
             let dirs = self.replicas.log_dirs().clone();
@@ -443,8 +454,14 @@ pub(crate) fn set_strays_aside(replicas: &Replicas) {
 }
 
 /// Opens or creates each; what fails is logged and left out, so that requests for it are refused.
-fn open_all(dirs: &LogDirs, wanted: Vec<Wanted>, now_ms: i64) -> Vec<(Wanted, Replica)> {
-    let mut opened = Vec::with_capacity(wanted.len());
+/// Also returns the partitions that are worth another try. The errors of those in `told` are not logged again.
+fn open_all(
+    dirs: &LogDirs,
+    wanted: Vec<Wanted>,
+    told: &BTreeSet<TopicIdPartition>,
+    now_ms: i64,
+) -> (Vec<(Wanted, Replica)>, BTreeSet<TopicIdPartition>) {
+    let (mut opened, mut unopened) = (Vec::with_capacity(wanted.len()), BTreeSet::new());
     for wanted in wanted {
         match open(dirs, &wanted, now_ms) {
             Ok(replica) => opened.push((wanted, replica)),
@@ -452,12 +469,21 @@ fn open_all(dirs: &LogDirs, wanted: Vec<Wanted>, now_ms: i64) -> Vec<(Wanted, Re
             Err(CreateError::NoDirectory) => {
                 tracing::debug!("{}-{} has no usable directory", wanted.name, wanted.id.partition)
             }
+            Err(CreateError::Storage(error)) if error.is_full() || error.is_shortage() => {
+                if !told.contains(&wanted.id) {
+                    let (name, index) = (&wanted.name, wanted.id.partition);
+                    tracing::error!(
+                        "{name}-{index} cannot be opened, and is tried again each second: {error}"
+                    );
+                }
+                unopened.insert(wanted.id);
+            }
             Err(error) => {
                 tracing::error!("{}-{} cannot be opened: {error}", wanted.name, wanted.id.partition)
             }
         }
     }
-    opened
+    (opened, unopened)
 }
 
 fn open(dirs: &LogDirs, wanted: &Wanted, now_ms: i64) -> Result<Replica, CreateError> {

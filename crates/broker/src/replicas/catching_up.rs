@@ -35,6 +35,40 @@ pub(crate) async fn wait_for_followers(replicas: &Replicas) -> Vec<LaggingFollow
     }
 }
 
+/// Gives the followers their time, and then takes those out of the ISR that still lack acknowledged records, so that
+/// the controller chooses another successor. Call it while the partitions are handed over.
+pub(crate) async fn leave_only_complete_followers(replicas: &Replicas, mut partitions: Vec<Arc<Partition>>) {
+    hurry_relay(replicas);
+    keep_lagging(&mut partitions).await;
+    for partition in &partitions {
+        if let Some(proposal) = partition.leave_lagging_followers_behind() {
+            replicas.isr_changes().propose(partition.clone(), proposal);
+        }
+    }
+    keep_lagging(&mut partitions).await;
+    if let Some(first) = partitions.first() {
+        tracing::warn!(
+            "followers lack acknowledged records of {}-{} and {} more partitions that are handed over; those that were \
+             written with acks=1 may be lost",
+            first.topic(),
+            first.index(),
+            partitions.len() - 1
+        );
+    }
+}
+
+/// Waits a moment for the in-sync followers, and keeps the partitions in which one still lacks acknowledged records.
+async fn keep_lagging(partitions: &mut Vec<Arc<Partition>>) {
+    let deadline = Instant::now() + Duration::from_millis(HAND_OVER_CATCH_UP_MS_MAX);
+    loop {
+        partitions.retain(|partition| !partition.lagging_followers().is_empty());
+        if partitions.is_empty() || Instant::now() >= deadline {
+            return;
+        }
+        sleep(Duration::from_millis(HAND_OVER_LOOK_MS)).await;
+    }
+}
+
 /// Whether the controller has announced an election, by a change of nothing but the partition's epoch.
 pub(super) fn is_announcement(before: &Registration, after: &Registration) -> bool {
     before.partition_epoch < after.partition_epoch
@@ -51,8 +85,9 @@ pub(super) fn prepare_announced_hand_over(replicas: &Arc<Replicas>, partitions: 
     partitions.iter().for_each(|partition| partition.begin_announcement());
     let replicas = replicas.clone();
     replicas.node().clone().environment().spawn(Place::Control, move || async move {
-        hurry_relay(&replicas);
-        sleep(Duration::from_millis(ANNOUNCED_HOLD_MS)).await;
+        let held = sleep(Duration::from_millis(ANNOUNCED_HOLD_MS));
+        leave_only_complete_followers(&replicas, partitions.clone()).await;
+        held.await;
         partitions.iter().for_each(|partition| partition.end_announcement());
         replicas.node().condition().hand_over().wake();
     });
@@ -70,11 +105,7 @@ pub(super) async fn prepare_completion(replicas: &Arc<Replicas>, proposed: Vec<A
         return;
     }
     prepare_announced_hand_over(replicas, leaving.clone());
-    let deadline = Instant::now() + Duration::from_millis(HAND_OVER_CATCH_UP_MS_MAX);
-    while !leaving.is_empty() && Instant::now() < deadline {
-        sleep(Duration::from_millis(HAND_OVER_LOOK_MS)).await;
-        leaving.retain(|partition| partition.has_uncommitted_promise());
-    }
+    keep_lagging(&mut leaving).await;
 }
 
 fn hurry_relay(replicas: &Replicas) {

@@ -199,6 +199,8 @@ impl Starting {
         }
         if broker.roles().controller && broker.config().klamm_cut_off_detection_enable {
             let looking = broker.controller_client().clone();
+            let naming = looking.clone();
+            environment.spawn(Place::Control, move || unreachable_brokers::look_up_brokers(naming));
             environment.spawn(Place::Control, move || unreachable_brokers::watch(looking));
         }
         let mut ended =

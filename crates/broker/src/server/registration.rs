@@ -25,7 +25,7 @@ use tokio::time::Instant;
 use crate::broker::Broker;
 use crate::events::{Event, EventKind};
 use crate::limits::{CONTROLLED_SHUTDOWN_ALONE_MS_MAX, CONTROLLED_SHUTDOWN_PARTITIONS_PER_MS};
-use crate::replicas::catching_up::wait_for_followers;
+use crate::replicas::catching_up::leave_only_complete_followers;
 use crate::replicas::offline_directories;
 
 /// How long to wait before asking again for what takes others a moment.
@@ -382,7 +382,8 @@ pub(crate) async fn leave(broker: &Broker) {
     // It lasts until the process ends, since this broker may never hear of its successors.
     broker.condition().hand_over().hold_for_good();
     let leaving = async {
-        wait_for_followers(broker.replicas()).await;
+        let partitions = broker.replicas().hosted().partitions().cloned().collect();
+        leave_only_complete_followers(broker.replicas(), partitions).await;
         while let Some(response) = heartbeat(broker, Wish::ShutDown).await {
             if response.should_shut_down || response.error_code.is_error() {
                 return;

@@ -88,6 +88,20 @@ fn a_node_starts_on_a_full_disk() {
     assert_eq!(broker.out(&["produce", "kept", "--print-offsets"], b"1 after\n"), "0 1\n");
 }
 
+#[test]
+#[ignore = "needs the right to mount; `.ci/run` runs it"]
+fn a_topic_that_is_created_on_a_full_disk_works_once_there_is_room() {
+    let volume = SmallVolume::mount();
+    let broker = Broker::start(&volume.path("data"));
+    let ballast = volume.path("ballast");
+    fs::write(&ballast, vec![1; 16 << 20]).unwrap_err();
+    broker.out(&["topic", "create", "late"], b"");
+    fs::remove_file(&ballast).unwrap();
+    assert_eq!(broker.out(&["produce", "late", "--print-offsets"], b"first\n"), "0 0\n");
+    let said = broker.stop();
+    assert_eq!(said.matches("late-0 cannot be opened").count(), 1, "{said}");
+}
+
 /// The records with these numbers are there, in order, and no others.
 fn check(broker: &Broker, count: usize) {
     let read = broker.consume("t");

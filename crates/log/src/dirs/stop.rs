@@ -170,7 +170,10 @@ impl LogDirs {
     /// Writes even if nothing changed, so that an idle directory notices a failed disk.
     pub(super) fn write_checkpoints(&self, directory: &Arc<LogDirectory>) -> Result<(), StorageError> {
         let mut checkpoints = directory.checkpoints();
-        let recovery_points = self.offsets_in(directory, |log| Some(log.verified_to()));
+        let mut recovery_points = OffsetTable::default();
+        self.visit_logs(directory, |name, log| {
+            recovery_points.insert(&name.topic, name.partition, log.verified_to())
+        });
         let log_starts = self.log_starts(directory, &checkpoints);
         checkpoints.recovery_points.write(&*self.disk, recovery_points)?;
         checkpoints.log_starts.write(&*self.disk, log_starts)?;
@@ -181,15 +184,14 @@ impl LogDirs {
 
     /// Returns the log starts to write down. One leaves the file only once the segments below it are gone for good.
     fn log_starts(&self, directory: &Arc<LogDirectory>, written: &Checkpoints) -> OffsetTable {
-        let mut starts = OffsetTable::default();
-        self.visit_logs(directory, |name, log| {
-            let may_return = || written.has_log_start(name) && self.disk.sync_dir(&log.dir()).is_err();
-            if let Some(offset) =
-                log.log_start_to_checkpoint().or_else(|| may_return().then(|| log.log_start_offset()))
-            {
-                starts.insert(&name.topic, name.partition, offset);
-            }
+        let (mut starts, mut leaving) = (OffsetTable::default(), Vec::new());
+        self.visit_logs(directory, |name, log| match log.log_start_to_checkpoint() {
+            Some(offset) => starts.insert(&name.topic, name.partition, offset),
+            None => leaving.extend(written.has_log_start(name).then(|| (name.clone(), Arc::clone(log)))),
         });
+        for (name, log) in leaving.into_iter().filter(|(_, log)| self.disk.sync_dir(&log.dir()).is_err()) {
+            starts.insert(&name.topic, name.partition, log.log_start_offset());
+        }
         starts
     }
 

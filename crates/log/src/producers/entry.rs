@@ -85,7 +85,8 @@ impl ProducerState {
         if header.producer_epoch != self.producer_epoch {
             return None;
         }
-        self.batches.iter().find(same).copied()
+        // A producer that was forgotten may have used the same numbers before.
+        self.batches.iter().rfind(same).copied()
     }
 
     pub(crate) fn add_batch(&mut self, producer_epoch: i16, batch: BatchMetadata) {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::measurement::{Bytes, Counters, Measurement, Routes, TopicCounters};
+use super::measurement::{Bytes, Counters, HIDDEN, Measurement, Routes, TopicCounters};
 use crate::units::shown_bytes;
 
 /// Clouds bill a month as 730 hours, and a gigabyte as 2^30 bytes.
@@ -198,6 +198,14 @@ impl Measurement {
         costs.sort_by(|one, other| other.per_month.total_cmp(&one.per_month));
         let mut advice: Vec<_> = topics.values().flat_map(|topic| self.advise(topic, &prices)).collect();
         advice.extend(self.advise_relay_for_all(&advice, &prices));
+        advice.extend(advise_against_relay(&prices, all.replicated.store, requests_per_month));
+        advice.extend(self.strange_racks.iter().map(|rack| Advice {
+            topic: None,
+            saves_per_month: 0.0,
+            text: format!(
+                "klamm.rack.subnets names the rack {rack}, which no broker has, so all its traffic counts"
+            ),
+        }));
         advice.sort_by(|one, other| other.saves_per_month.total_cmp(&one.saves_per_month));
         let total =
             self.cost(&TopicCounters { bytes: all, ..TopicCounters::default() }, &prices, requests_per_month);
@@ -230,7 +238,7 @@ impl Measurement {
 
     fn advise_relay(&self, topic: &TopicCounters, prices: &Prices) -> Option<(f64, String)> {
         let Routes { other_rack: direct, store, .. } = topic.bytes.replicated;
-        if is_clusters_own(topic) || prices.of_bytes(direct) < SAVING_MIN {
+        if gets_no_advice(topic) || prices.of_bytes(direct) < SAVING_MIN {
             return None;
         }
         if topic.is_relayed {
@@ -254,7 +262,7 @@ impl Measurement {
 
     /// Topics that are too small by themselves may pay together, since they share the objects.
     fn advise_relay_for_all(&self, single: &[Advice], prices: &Prices) -> Option<Advice> {
-        let saves_per_month = self.relay_saving(prices, |topic| !is_clusters_own(topic));
+        let saves_per_month = self.relay_saving(prices, |topic| !gets_no_advice(topic));
         let alone =
             |advice: &Advice| self.relay_saving(prices, |topic| Some(&topic.topic) == advice.topic.as_ref());
         let best_alone =
@@ -289,7 +297,7 @@ impl Measurement {
             let put = 1000.0 / broker.beat_ms;
             let readers = self.brokers.iter().filter(|other| other.rack != broker.rack).count();
             let requests = Requests { put, get: put * readers as f64, ..Requests::default() };
-            prices.of_bytes(sum(&is_relayed_then, |bytes| bytes.replicated.other_rack))
+            prices.of_bytes(sum(&is_added, |bytes| bytes.replicated.other_rack))
                 - prices.of_requests(requests)
         };
         self.brokers.iter().map(saving).sum()
@@ -312,8 +320,18 @@ impl Measurement {
             }
         };
         let estimate = if consumed.is_estimate() { " (an estimate)" } else { "" };
-        (saving >= SAVING_MIN).then(|| (saving, format!("client.rack on its consumers{selector}{estimate}")))
+        (saving >= SAVING_MIN).then(|| {
+            (saving, format!("client.rack on its consumers, set to a broker's rack{selector}{estimate}"))
+        })
     }
+}
+
+/// At some prices the requests cost more than the traffic that they save.
+fn advise_against_relay(prices: &Prices, relayed: f64, requests_per_month: f64) -> Option<Advice> {
+    let saves_per_month = requests_per_month - prices.of_bytes(relayed);
+    let text =
+        "klamm.replication.relay=false on all topics, since the requests cost more than they save".to_owned();
+    (relayed > 0.0 && saves_per_month >= SAVING_MIN).then_some(Advice { topic: None, saves_per_month, text })
 }
 
 /// Returns the bytes in a second below which a broker sends its relayed topics directly.
@@ -321,6 +339,6 @@ fn relay_rate_min(broker: &Counters) -> f64 {
     broker.object_bytes_min * 1000.0 / broker.beat_ms
 }
 
-fn is_clusters_own(topic: &TopicCounters) -> bool {
-    topic.topic.starts_with("__")
+fn gets_no_advice(topic: &TopicCounters) -> bool {
+    topic.topic.starts_with("__") || topic.topic == HIDDEN
 }

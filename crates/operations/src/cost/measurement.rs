@@ -11,6 +11,9 @@ use super::Requests;
 use crate::Operation;
 use crate::nodes::{Answers, ask_all};
 
+/// The name for all topics that the user may not see. No topic can have it.
+pub(super) const HIDDEN: &str = "(hidden)";
+
 /// The traffic of all brokers that could be measured.
 #[derive(Debug, Clone)]
 pub struct Measurement {
@@ -20,6 +23,8 @@ pub struct Measurement {
     pub(super) racks: usize,
     /// For each topic, the share of racks that have a replica, as a mean over its partitions.
     pub(super) coverage: BTreeMap<String, f64>,
+    /// The racks in `klamm.rack.subnets` that have no broker.
+    pub(super) strange_racks: Vec<String>,
     /// A sentence for each broker whose traffic is missing.
     pub(super) gaps: Vec<String>,
 }
@@ -30,6 +35,7 @@ pub(super) struct Counters {
     pub(super) uptime_ms: i64,
     pub(super) since_ms: i64,
     pub(super) rack: Option<String>,
+    pub(super) subnet_racks: Vec<String>,
     pub(super) has_store: bool,
     pub(super) selects_replicas_by_rack: bool,
     pub(super) beat_ms: f64,
@@ -112,12 +118,13 @@ pub fn measure(admin: &Admin, time: Duration) -> Operation<'_, Measurement> {
             earlier = ask_all(admin, facts::RACKS).await?;
             tokio::time::sleep(time).await;
         }
-        let (mut brokers, mut gaps) = (Vec::new(), Vec::new());
+        let (mut brokers, mut gaps, mut named_racks) = (Vec::<Counters>::new(), Vec::new(), BTreeSet::new());
         for (id, answer) in ask_all::<Counters>(admin, facts::RACKS).await? {
             gaps.extend(answer.why_unknown().map(|why| format!("broker {id} {why}")));
             match answer.known() {
                 Some(now) if now.rack.is_none() => gaps.push(format!("broker {id} has no broker.rack")),
                 Some(now) => {
+                    named_racks.extend(now.subnet_racks.iter().cloned());
                     brokers.push(now.clone().rates_since(earlier.get(&id).and_then(|it| it.known())))
                 }
                 None => {}
@@ -127,10 +134,19 @@ pub fn measure(admin: &Admin, time: Duration) -> Operation<'_, Measurement> {
         let rack_of: BTreeMap<_, _> =
             nodes.filter_map(|node| Some((node.broker.id, node.broker.rack?))).collect();
         let racks = rack_of.values().collect::<BTreeSet<_>>().len();
+        let is_strange = |rack: &String| !rack_of.values().any(|known| known == rack);
+        let strange_racks = named_racks.into_iter().filter(is_strange).collect();
         let topics = admin.list_topics(true).await?;
+        // The traffic of topics that the user may not see still belongs to the sum.
+        let visible: BTreeSet<_> = topics.iter().map(|topic| &*topic.name).collect();
+        for counted in brokers.iter_mut().flat_map(|broker| &mut broker.topics) {
+            if !visible.contains(&*counted.topic) {
+                HIDDEN.clone_into(&mut counted.topic);
+            }
+        }
         let coverage =
             topics.iter().map(|topic| (topic.name.to_string(), mean_racks(topic, &rack_of) / racks as f64));
-        Ok(Measurement { brokers, racks, coverage: coverage.collect(), gaps })
+        Ok(Measurement { brokers, racks, coverage: coverage.collect(), strange_racks, gaps })
     })
 }
 

@@ -1,3 +1,5 @@
+//! The prices and the advice for made-up measurements.
+
 use super::measurement::{Bytes, Counters, Routes, TopicCounters};
 use super::*;
 
@@ -31,6 +33,7 @@ fn three_brokers(topics: &[TopicCounters]) -> Measurement {
         brokers: ["a", "b", "c"].map(|rack| broker(rack, topics)).into(),
         racks: 3,
         coverage: topics.iter().map(|topic| (topic.topic.clone(), 1.0)).collect(),
+        strange_racks: Vec::new(),
         gaps: Vec::new(),
     }
 }
@@ -87,6 +90,9 @@ fn a_relayed_topic_pays_for_the_requests_and_is_named_if_it_goes_directly() {
     assert_eq!((costs, bill.total.per_month.round()), (vec![("ill", 187.0), ("well", 99.0)], 285.0));
     assert!(bill.advice[0].text.starts_with("it is relayed, but 50 %"), "{:?}", bill.advice);
     assert_eq!(bill.advice.len(), 1);
+    measurement.strange_racks.push("zone1".to_owned());
+    let bill = measurement.bill(Prices { gigabyte: 0.0, ..Prices::default() }).unwrap();
+    assert_eq!(advice(&bill), [("*", 131, "klamm.replication.relay=false"), ("*", 0, "klamm.rack.subnets")]);
 }
 
 #[test]

@@ -55,8 +55,12 @@ pub(super) fn judge_compactions(conditions: &[&Condition]) -> Vec<Finding> {
             format!("Compaction waits for broker {id} in {}", names(&partitions)),
         )
         .because("Tombstones and transaction markers stay until every replica has them, so these logs grow.")
-        .step(format!("bring broker {id} back; if it is gone for good, move its replicas:"))
-        .run(format!("klamm broker decommission {id}"))
+        .step(format!(
+            "start broker {id}, or mend its disk. If it is gone for good, give each topic other replicas:"
+        ))
+        .run(
+            "klamm partition reassign --topic TOPIC --to OTHER_BROKERS --replication-factor NUMBER --execute",
+        )
     };
     replicas.into_iter().map(finding).collect()
 }

@@ -4,13 +4,15 @@ use super::Finding;
 use super::Severity::Warning;
 use crate::nodes::Condition;
 
+/// Each broker tells its own troubles. Together they show which one has other settings.
+const TROUBLES_SHOWN_MAX: usize = 6;
+
 pub(super) fn judge(conditions: &[&Condition]) -> Vec<Finding> {
-    let troubles: Vec<_> = conditions.iter().flat_map(|condition| &condition.relay_troubles).collect();
-    let finding = |first: &&String| {
-        Finding::new(Warning, "relay-fails", format!("The store fails, so {first}"))
-            .because("No record is lost, but their replication costs traffic between racks again.")
-            .step("check the store, and that all brokers have the same klamm.remote.* settings; this shows the cost:")
-            .run("klamm cluster cost")
+    let troubles = conditions.iter().flat_map(|condition| &condition.relay_troubles);
+    let finding = |trouble: &String| {
+        Finding::new(Warning, "relay-fails", format!("The relay fails: {trouble}"))
+            .because("No record is lost, but replication costs traffic between racks again.")
+            .step("check that the store works, and that all brokers have broker.rack and the same klamm.remote.* settings")
     };
-    troubles.first().map(finding).into_iter().collect()
+    troubles.take(TROUBLES_SHOWN_MAX).map(finding).collect()
 }

@@ -243,3 +243,15 @@ fn a_follower_outside_the_isr_that_cannot_append_holds_no_commit_up() {
     };
     assert_eq!([fetch_again(4), fetch_again(5)], [LeaderStep::default(), advance(15)]);
 }
+
+#[test]
+fn a_hand_over_leaves_a_follower_behind_only_for_one_that_has_all_records() {
+    let mut leader = leader(&[1, 2, 3]);
+    assert_eq!(leader.leave_behind(12), LeaderStep::default());
+    for (id, offset) in [(2, 11), (3, 12)] {
+        assert_eq!(leader.fetched(fetch(id, offset), moment(1, 10, 12)).unwrap().proposal, None);
+    }
+    assert_eq!(leader.leave_behind(11), LeaderStep::default());
+    assert_eq!(leader.leave_behind(12), propose(7, &[(1, 101), (3, 103)]));
+    assert_eq!(leader.leave_behind(12), LeaderStep::default());
+}

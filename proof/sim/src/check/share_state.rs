@@ -28,6 +28,8 @@ pub(super) struct ShareState {
 struct Log {
     /// The highest that any leader has told; a new leader may know less at first.
     high_watermark: i64,
+    /// The offsets that any leader has shown. A leader that is alone in its ISR may commit others.
+    shown: BTreeSet<i64>,
     /// The offsets at which any leader has shown a snapshot.
     snapshots: BTreeMap<Shared, BTreeSet<i64>>,
 }
@@ -42,6 +44,9 @@ impl ShareState {
             let log = self.logs.entry(data.partition_index).or_default();
             log.note(data);
             let (start, end) = (data.log_start_offset, log.high_watermark);
+            if !(start..end).all(|offset| log.shown.contains(&offset)) {
+                continue;
+            }
             let is_lost =
                 |offsets: &BTreeSet<i64>| offsets.range(..end).next_back().is_some_and(|at| *at < start);
             let lost = log.snapshots.iter().find(|(shared, at)| self.in_use.contains(shared) && is_lost(at));
@@ -63,6 +68,7 @@ impl Log {
         for batch in batches(bytes).map_while(Result::ok) {
             let Ok(mut records) = batch.records(DecompressLimits::default()) else { continue };
             while let Ok(Some(record)) = records.next_record() {
+                self.shown.insert(record.offset);
                 if let Some(Ok(ShareKey::ShareSnapshot(key))) = record.key.map(ShareKey::decode) {
                     self.snapshots.entry((key.topic_id, key.partition)).or_default().insert(record.offset);
                 }

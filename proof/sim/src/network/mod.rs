@@ -77,6 +77,9 @@ impl Weather {
     pub(crate) const FAIR: Self = Self { slow_percent: 5, slow_ms_max: 20, is_deaf: false };
 }
 
+/// The client that floods a node with connections.
+const STORM: &str = "storm";
+
 /// How connections end from outside.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Cut {
@@ -144,6 +147,8 @@ impl Net {
 
     /// Opens all ways between nodes, and makes the weather fair.
     pub(crate) fn heal(&self) {
+        // A broker would close a storm's deaf connections only after connections.max.idle.ms, and no run is that long.
+        self.cut_those(Cut::Reset, |_, link| link.names[0] == STORM);
         let mut state = self.0.lock();
         (state.blocked, state.unreachable, state.rejected) = Default::default();
         state.weather = Weather::FAIR;
@@ -153,7 +158,7 @@ impl Net {
 
     /// Opens so many connections to a port, and keeps them until the next healing.
     pub(crate) fn storm(&self, address: SocketAddr, connections: u64) {
-        let host = Host::of_client(self.clone(), "storm");
+        let host = Host::of_client(self.clone(), STORM);
         for _ in 0..connections {
             let opened = self.connect(address, &host, None);
             self.0.lock().idle.extend(opened);
@@ -347,6 +352,11 @@ impl Network for Host {
     }
 
     fn resolve<'a>(&'a self, host: &'a str, port: u16) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>> {
+        // A node needs no name server to find its own listeners, so only a dial waits for the look-up.
+        if let Some(resolver) = &self.resolver {
+            let _ = std::pin::pin!(resolver.addresses(host))
+                .poll(&mut std::task::Context::from_waker(Waker::noop()));
+        }
         let ip = host.parse().unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
         Box::pin(std::future::ready(Ok(vec![SocketAddr::new(ip, port)])))
     }

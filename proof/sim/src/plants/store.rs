@@ -3,7 +3,7 @@
 use klamm_log::remote::Bytes;
 
 use super::{Plant, Plants};
-use crate::store::RELAY_FOLDER;
+use crate::names::RELAY_FOLDER;
 
 /// The last byte of the producer id in a transaction index's first entry.
 const PRODUCER_ID_END: usize = 9;

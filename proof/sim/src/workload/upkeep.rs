@@ -31,9 +31,9 @@ impl Workload {
             settings.extend(self.expires_tombstones().then_some("log.cleaner.delete.retention.ms=1500"));
         }
         // An expiry below `delivery.timeout.ms` withdraws the promise of idempotence, unless each transaction has an
-        // epoch of its own.
+        // epoch of its own. Clients that must make progress beside a slow disk need their ids for longer than a write.
         let has_new_transactions = self.suite.is_transactional() && !self.has_old_transactions();
-        if has_new_transactions && self.dice_of_run("expiry").percent(40) {
+        if has_new_transactions && !self.is_stranded && self.dice_of_run("expiry").percent(40) {
             settings.extend([
                 "producer.id.expiration.ms=1000",
                 "producer.id.expiration.check.interval.ms=400",

@@ -349,7 +349,10 @@ impl Partition {
     }
 
     /// One step of the leader machine, where this broker leads.
-    fn step(&self, step: impl FnOnce(&mut Leader, LogPosition) -> LeaderStep) -> Option<IsrProposal> {
+    pub(super) fn step(
+        &self,
+        step: impl FnOnce(&mut Leader, LogPosition) -> LeaderStep,
+    ) -> Option<IsrProposal> {
         let mut leader = self.leader.lock();
         let known = leader.as_mut()?;
         let step = step(known, self.moment(&self.log.load()));

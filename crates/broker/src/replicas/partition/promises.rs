@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering::SeqCst;
 
 use klamm_protocol::ErrorCode;
+use klamm_replica::IsrProposal;
 
 use super::{Appended, Partition};
 use crate::condition::hand_over::HandOver;
@@ -70,6 +71,12 @@ impl Partition {
             behind.map(|(id, _)| id).filter(|id| leader.isr().contains(id)).collect()
         });
         lagging.unwrap_or_default()
+    }
+
+    /// Returns the proposal of an ISR without the followers that lack promised records, if another one has them.
+    pub(crate) fn leave_lagging_followers_behind(&self) -> Option<IsrProposal> {
+        let promised_offset = self.promised_offset();
+        self.step(|leader, _| leader.leave_behind(promised_offset))
     }
 
     /// Whether this broker leads, and has acknowledged records that are not committed.

@@ -109,8 +109,8 @@ impl Inbox {
                 continue;
             }
             let reason = format!(
-                "it answers {}; it needs a rack, and the settings of tiered storage",
-                response.error_code
+                "broker {} answers {}; it needs broker.rack, and the settings of tiered storage",
+                self.leader_id, response.error_code
             );
             self.relay.requests.fail(StoreRequest::Get, self.leader_id, &reason);
             self.change(|state| (state.last_beat, state.awaited) = (NO_BEAT, VecDeque::new()));

@@ -13,6 +13,9 @@ use crate::events::{Event, EventKind};
 use crate::limits::{RELAY_PATIENCE_MS, RELAY_TROUBLE_MS};
 use crate::node::Node;
 
+/// A store's error can be a whole document.
+const REASON_CHARS_MAX: usize = 400;
+
 /// The kinds of request, as stores price them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum StoreRequest {
@@ -116,8 +119,13 @@ impl Requests {
         if now_ms - trouble.since_ms < RELAY_TROUBLE_MS {
             return tracing::debug!("records of broker {leader_id} go directly: {reason}");
         }
+        let (own_id, reason) = (self.node.node_id(), reason.split_whitespace().collect::<Vec<_>>().join(" "));
+        let what = match request {
+            StoreRequest::Put => format!("broker {own_id} cannot write to the store"),
+            _ => format!("broker {own_id} cannot get the records of broker {leader_id} through the store"),
+        };
         let text = format!(
-            "the relayed topics of broker {leader_id} are replicated directly, at the full price: {reason}"
+            "{what}, so relayed topics are replicated directly, at the full price: {reason:.REASON_CHARS_MAX$}"
         );
         let is_new = trouble.text.replace(text.clone()).is_none();
         drop(troubles);

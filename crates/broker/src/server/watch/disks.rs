@@ -250,7 +250,7 @@ impl Watched {
             DiskState::NearlyFull => format!("nearly full: {}", room()),
             DiskState::Full if self.room.state() == DiskState::Full => format!("full: {}", room()),
             DiskState::Full => {
-                "full: it refuses appends although bytes are free. Check its inodes, its quotas and the \
+                "full: it refuses appends although bytes were free a moment ago. Check its room, its inodes, its quotas and the \
                                 limit of open files"
                     .to_owned()
             }
