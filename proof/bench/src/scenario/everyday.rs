@@ -42,7 +42,7 @@ const fn with(name: &'static str, clients: Clients, about: &'static str) -> Vari
     Variant { name, about, clients, ..PLAIN }
 }
 
-const VARIANTS: [Variant; 10] = [
+const VARIANTS: [Variant; 13] = [
     PLAIN,
     slow("500-into-6", 6),
     slow("500-into-960", 960),
@@ -52,6 +52,13 @@ const VARIANTS: [Variant; 10] = [
     },
     with("transactions", Clients::Transactions, "the everyday load in transactions of 100 ms"),
     with("shares", Clients::Shares, "the everyday load, read by share groups"),
+    with("lz4", Clients::Lz4, "the everyday load, compressed with lz4"),
+    with("zstd", Clients::Zstd, "the everyday load, compressed with zstd"),
+    Variant {
+        per_second: 100_000,
+        partitions: 6,
+        ..with("small", Clients::Small, "100,000 records/s of 100 bytes into 6 partitions")
+    },
     with("java", Clients::Java, "the everyday load with Java's clients"),
     with("librdkafka", Clients::Librdkafka, "the everyday load with librdkafka, driven from Python"),
     Variant {

@@ -2,6 +2,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -24,7 +25,6 @@ import (
 const (
 	groups      = 2
 	members     = 3
-	valueBytes  = 1000
 	transaction = 100 * time.Millisecond
 	grace       = time.Second
 	patience    = time.Minute
@@ -35,8 +35,19 @@ var (
 	background            = context.Background()
 	began                 = time.Now()
 	// Records are numbered from 0.
-	sent atomic.Uint64
+	sent        atomic.Uint64
+	valueBytes  = cmp.Or(map[string]int{"small": 100}[style], 1000)
+	compression = map[string]kgo.CompressionCodec{"lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression()}
+	text        = fields()
 )
+
+// fields returns text that compresses about as well as JSON. Values are pieces of it.
+func fields() (text []byte) {
+	for len(text) < 1<<20 {
+		text = fmt.Appendf(text, `"field_%d":%d,"state":"accepted",`, rand.N(10), rand.N(100_000))
+	}
+	return text
+}
 
 func now() time.Duration { return time.Since(began) }
 
@@ -137,7 +148,7 @@ func openProducers() (producers []*kgo.Client) {
 	for number := range count {
 		options := []kgo.Opt{
 			kgo.ProducerLinger(linger),
-			kgo.ProducerBatchCompression(kgo.NoCompression()),
+			kgo.ProducerBatchCompression(cmp.Or(compression[style], kgo.NoCompression())),
 			// This bounds the backlog that an overloaded cluster has to work off after a round.
 			kgo.MaxBufferedRecords(2000),
 		}
@@ -150,7 +161,7 @@ func openProducers() (producers []*kgo.Client) {
 }
 
 func send(client *kgo.Client, due time.Duration) {
-	value := make([]byte, valueBytes)
+	value := slices.Clone(text[rand.N(len(text)-valueBytes):][:valueBytes])
 	binary.BigEndian.PutUint64(value, sent.Add(1)-1)
 	binary.BigEndian.PutUint64(value[8:], uint64(due))
 	record := &kgo.Record{Topic: topic, Key: strconv.AppendInt(nil, rand.Int64N(1_000_000), 10), Value: value}

@@ -36,6 +36,12 @@ pub enum Clients {
     Transactions,
     /// franz-go with share groups, which must have `share.auto.offset.reset=earliest`.
     Shares,
+    /// franz-go with `compression.type=lz4`.
+    Lz4,
+    /// franz-go with `compression.type=zstd`.
+    Zstd,
+    /// franz-go with records of 100 bytes.
+    Small,
     /// Apache Kafka's own clients.
     Java,
     /// librdkafka, through confluent-kafka for Python.
@@ -63,6 +69,9 @@ impl Clients {
             Self::Lone => "lone",
             Self::Transactions => "transactions",
             Self::Shares => "shares",
+            Self::Lz4 => "lz4",
+            Self::Zstd => "zstd",
+            Self::Small => "small",
         }
     }
 }
