@@ -12,6 +12,7 @@ PAGES = [
     ("events", "/events", "Filter"),
     ("clients", "/clients", "Filter"),
     ("quotas", "/quotas", MARKUP),
+    ("cost", "/cost", "set broker.rack"),
     ("balance", "/balance", "Nothing to move"),
     ("moves", "/moves", "No moves under way"),
     ("mirrors", "/mirrors", "No exact mirrors"),

@@ -292,6 +292,8 @@ def test_a_visitor_signs_on_and_the_rest_proxy_keeps_rights(cluster):
         for name in ["rest", "connect"]:
             settings = cluster.engine.podman("exec", clients[name].name, "cat", f"/run/klamm/{name}.properties")
             assert f"consumer.client.rack={clients[name].spec['nodeName']}\n" in settings
+        settings = cluster.engine.podman("exec", clients["connect"].name, "cat", "/run/klamm/client.properties")
+        assert f"client.rack={clients['connect'].spec['nodeName']}" in settings.splitlines()
         written = ["exec", clients["connect"].name, "cat", "/tmp/orders"]
         until("the sink's file", lambda: "teapot" in cluster.engine.podman(*written))
         assert "RackAwareReplicaSelector" in cluster.klamm("config", "describe", "--broker", 0, "--all")

@@ -19,10 +19,11 @@ from pathlib import Path
 
 from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartition
 
+from harness.namespaces import enter_namespaces
 from harness.nodes import KAFKA_VERSION, java_with
 from harness.waiting import until
 from sick.machines import BOOTSTRAP, IDS, Cluster
-from sick.sick_nodes import CALM_SECONDS, KINDS, Client, build_clients, enter_namespaces, place, start_clients
+from sick.sick_nodes import CALM_SECONDS, KINDS, Client, build_clients, place, start_clients
 
 VARIANTS = {"alone": "the leader", "second": "the leader, and another node is killed", "all": "all nodes"}
 # Longer than a session and than replica.lag.time.max.ms, so that Kafka's own remedies act.
@@ -41,6 +42,7 @@ TOPIC_ACKS = {"safe": "all", "hasty": "1"}
 class Result:
     # Until the end of the fault, or of FAULT_SECONDS if that is later.
     wait_seconds: float
+    slowest_client: str
     # The ISR's size at that time. It is None if the partition takes no writes, since its ISR is then outdated.
     copies: int | None
     # By topic.
@@ -115,7 +117,7 @@ def try_fault(cluster: Cluster, clients: list[Client], work: Path, kind: str, va
             time.sleep(SECOND_FAULT_AFTER_SECONDS)
             other.process.end()
         time.sleep(begin + FAULT_SECONDS - time.time())
-        wait_seconds = max(client.longest_wait(begin) for client in clients)
+        wait_seconds, slowest_client = max((client.longest_wait(begin), client.name) for client in clients)
         takes_writes = time.time() - witnesses["safe"].acknowledged_at < RECENT_SECONDS
         copies = len(cluster.partitions("safe", at=last.id)[0]["isr"]) if takes_writes else None
 
@@ -128,7 +130,8 @@ def try_fault(cluster: Cluster, clients: list[Client], work: Path, kind: str, va
     until(is_healthy, seconds=300, what="a healthy cluster")
     for client in clients:
         until(partial(has_record_since, client, time.time()), seconds=180, what=f"{client.name} to go on")
-    return Result(wait_seconds, copies, {topic: witness.count_lost() for topic, witness in witnesses.items()})
+    lost = {topic: witness.count_lost() for topic, witness in witnesses.items()}
+    return Result(wait_seconds, slowest_client, copies, lost)
 
 
 def has_record_since(client: Client, moment: float) -> bool:
@@ -147,7 +150,8 @@ def try_all(
         clients = start_clients(stack, cluster, work, commands)
         for kind, variant in trials:
             results.append(try_fault(cluster, clients, work, kind, variant))
-            print(f"{work.name} {kind}:{variant} {results[-1]}", file=sys.stderr, flush=True)
+            progress = f"{work.name} {kind}:{variant} {results[-1]}; {results[-1].slowest_client} waited longest"
+            print(progress, file=sys.stderr, flush=True)
         return results
 
 

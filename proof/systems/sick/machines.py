@@ -16,22 +16,13 @@ from pathlib import Path
 from typing import Any
 
 from harness.launcher import KLAMM, Process, run, start_node
+from harness.namespaces import Machine
 from harness.waiting import until
 
 IDS = (1, 2, 3)
 BOOTSTRAP = ",".join(f"10.0.0.{n}:9092" for n in IDS)
 DISK_MIB = 1024
 INODES = 4000
-
-
-@contextmanager
-def process(command: list[Any], **options: Any) -> Iterator["subprocess.Popen[bytes]"]:
-    child = subprocess.Popen([str(word) for word in command], stdin=subprocess.DEVNULL, **options)
-    try:
-        yield child
-    finally:
-        child.kill()
-        child.wait()
 
 
 @contextmanager
@@ -55,22 +46,14 @@ def frozen(folder: Path) -> Iterator[None]:
         run("fsfreeze", "--unfreeze", folder)
 
 
-class Node:
+class Node(Machine):
     def __init__(self, stack: ExitStack, work: Path, number: int, cluster_id: str, kafka: list[str] | None) -> None:
         """With `kafka`, the command of a JVM that has its jars, the node is Apache Kafka."""
-        self.id, self.outer, self.disk = number, work / f"outer-{number}", work / f"disk-{number}"
+        super().__init__(stack, number)
+        self.outer, self.disk = work / f"outer-{number}", work / f"disk-{number}"
         self.log = work / f"{number}.log"
         stack.enter_context(mounted(work / f"{number}.img", self.outer, DISK_MIB + 200))
         stack.enter_context(mounted(self.outer / "disk.img", self.disk, DISK_MIB))
-        self.holder = stack.enter_context(process(["unshare", "--net", "sleep", "infinity"])).pid
-        until(
-            lambda: os.readlink(f"/proc/{self.holder}/ns/net") != os.readlink("/proc/self/ns/net"), what="a namespace"
-        )
-        run("ip", "link", "add", "name", f"node{number}", "type", "veth", "peer", "name", "eth0", "netns", self.holder)
-        run("ip", "link", "set", "dev", f"node{number}", "master", "switch", "up")
-        run(*self.inside("ip", "address", "add", f"10.0.0.{number}/24", "dev", "eth0"))
-        for device in ("lo", "eth0"):
-            run(*self.inside("ip", "link", "set", "dev", device, "up"))
         # Connections are tracked only while a rule asks for that.
         run(*self.inside("iptables", "-A", "INPUT", "-m", "conntrack", "--ctstate", "NEW"))
         settings = work / f"{number}.properties"
@@ -93,9 +76,6 @@ class Node:
     def revive(self) -> None:
         if self.process.poll() is not None:
             self.process = self.process.again()
-
-    def inside(self, *command: object) -> list[object]:
-        return ["nsenter", "--target", self.holder, "--net", *command]
 
     @contextmanager
     def filled(self, mib_left: int) -> Iterator[None]:
@@ -173,10 +153,6 @@ class Node:
 
 class Cluster:
     def __init__(self, stack: ExitStack, work: Path, kafka: list[str] | None = None) -> None:
-        run("ip", "link", "add", "name", "switch", "type", "bridge")
-        run("ip", "address", "add", "10.0.0.100/24", "dev", "switch")
-        for device in ("lo", "switch"):
-            run("ip", "link", "set", "dev", device, "up")
         cluster_id = run(KLAMM, "random-uuid")
         self.nodes = {number: Node(stack, work, number, cluster_id, kafka) for number in IDS}
         self.wait_until_healthy()

@@ -6,7 +6,6 @@ the events have to say what happened. Load alone must make no node give way. Nee
 usage: python3 -m sick.sick_nodes KAFKA_JARS [KIND[:ROLE]]..
 """
 
-import ctypes
 import json
 import os
 import re
@@ -24,11 +23,11 @@ from pathlib import Path
 from typing import BinaryIO
 
 from harness.launcher import KLAMM, run
+from harness.namespaces import enter_namespaces, process
 from harness.waiting import until
-from sick.machines import BOOTSTRAP, IDS, Cluster, Node, process
+from sick.machines import BOOTSTRAP, IDS, Cluster, Node
 
 SOURCES = Path(__file__).resolve().parents[3] / "proof/peers/src/failover"
-NEW_NETWORK_AND_MOUNTS = 0x40000000 | 0x20000
 WAIT_SECONDS_MAX = 6.0
 SICK_SECONDS = 10
 # franz-go asks for metadata at most once in five seconds, so a fault right after another costs it the rest.
@@ -200,13 +199,6 @@ def start_clients(stack: ExitStack, cluster: Cluster, work: Path, commands: dict
     for client in clients:
         until(client.times.__len__, seconds=60, what=f"the first record of {client.name}")
     return clients
-
-
-def enter_namespaces() -> None:
-    """Leaves this network and these mounts for new ones."""
-    if ctypes.CDLL(None).unshare(NEW_NETWORK_AND_MOUNTS):
-        raise RuntimeError("namespaces of its own need root")
-    run("mount", "--make-rprivate", "/")
 
 
 def prove(work: Path, commands: dict[str, list[object]], wanted: list[str]) -> list[str]:

@@ -88,7 +88,9 @@ watched.remove(CERTIFICATES)
 watched = [name for name in watched if not name.startswith("kafka_connect_")]
 # No backup runs here either. The tests of backups read this metric.
 watched.remove("klamm_backup_state")
-# Nor does a scheduler or a share group. The tests of queues read their metrics.
+# These nodes have no racks. The tests of zones read this metric.
+watched.remove("klamm_relay_failures_total")
+# No scheduler or share group runs here. The tests of queues read their metrics.
 watched = [name for name in watched if not name.startswith(("klamm_schedule_", "klamm_share_"))]
 page = build_opener(ProxyHandler({})).open(f"http://{targets[0]}/metrics").read().decode()
 expect("the metric of certificates", f"# TYPE {CERTIFICATES} gauge\n" in page, True)

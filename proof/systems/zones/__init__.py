@@ -1,0 +1,1 @@
+"""A cluster in three zones: relay replication, readers that stay in their zone, and the bill."""
