@@ -170,3 +170,10 @@ tests:
           - {labels: '{alertname="KlammScheduledRecordsAreRefused", inbox="a"}', value: 1}
           - {labels: '{alertname="KlammSchedulerIsGone", inbox="b"}', value: 1}
           - {labels: '{alertname="KlammDeadLettersAreNotWritten"}', value: 1}
+
+  - interval: 1m
+    input_series:
+      - {series: 'klamm_relay_failures_total{request="put"}', values: 0+1x30 60+30x90}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - {eval_time: 90m, expr: 'count(ALERTS{alertname="KlammRelayFails", alertstate="firing"})', exp_samples: [{labels: '{}', value: 1}]}

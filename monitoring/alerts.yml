@@ -211,3 +211,11 @@ groups:
         annotations:
           summary: "The backup to {{ $labels.location }} has no recent whole restore point, or has a gap"
           description: Run klamm backup status.
+
+      - alert: KlammRelayFails
+        expr: sum by (job, instance) (rate(klamm_relay_failures_total{request=~"put|get"}[5m])) > 0.1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The store fails for {{ $labels.instance }}, so relayed topics are replicated at the full price"
+          description: Run klamm doctor.

@@ -67,6 +67,9 @@ sasl.jaas.config: {{ include "klamm.login" (list "admin" "ADMIN") }}
 
 {{- define "klamm.client.properties" -}}
 {{- include "klamm.properties" (include "klamm.client" . | fromYaml) }}
+{{- if .Values.racks.enabled }}
+client.rack=@KLAMM_POD_RACK@
+{{- end }}
 {{- end }}
 
 {{/* The files of a component, as a dictionary in JSON. Takes a list of the root and the component. */}}
