@@ -52,7 +52,9 @@ impl Snapshots {
             if file.size()? > 0 {
                 file.set_size(0)?;
             }
+            // A full disk must not leave half a snapshot. If it stays all the same, the next start removes it.
             disk::write_all_at(&*file, &mut [IoSlice::new(&bytes)], 0)
+                .inspect_err(|_| drop(disk.remove(&path)))
         })?;
         home.name_changed();
         self.offsets.insert(offset);
