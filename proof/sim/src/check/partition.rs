@@ -49,7 +49,7 @@ pub(crate) struct Reading {
     pub(crate) era: u32,
     /// The offset that it must get next; none before it knows.
     pub(crate) next: Option<i64>,
-    /// What is below this was gone before it began.
+    /// The records below this were gone before it began.
     pub(crate) from: i64,
     /// The broker's process when it last read.
     pub(crate) life: u32,
