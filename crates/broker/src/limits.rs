@@ -25,7 +25,7 @@ pub struct Bounds {
     pub light_frame_bytes_max: usize,
     /// An answer of this size is worth its round trip, and is not held for more.
     pub gathered_bytes_max: usize,
-    /// From this many partitions on, a follower's fetch session is large: the follower does not begin it anew to
+    /// From this many partitions on, a follower's fetch session is large: the follower does not restart it to
     /// add one.
     pub large_session_partitions: usize,
     /// From this many produce requests a second on, a node gathers its answers to followers.

@@ -20,7 +20,7 @@ use crate::events::{Event, Events};
 use crate::limits::METADATA_WAIT_MS_MAX;
 use crate::open_connections::OpenConnections;
 
-/// Where the other end of some traffic is.
+/// The rack of the other end of some traffic, compared with this node's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Distance {
     SameRack,

@@ -330,7 +330,7 @@ mod tests {
                       a new leader for t-0; broker 1 left the ISR of t-0";
         assert_eq!(due(12, 0), [fenced]);
         let shrunk = "broker 2 left the ISR of t-0 and 1 more, because followers did not catch up within \
-                      replica.lag.time.max.ms";
+                      replica.lag.time.max.ms, or before a hand-over";
         assert_eq!(due(12, EVENT_SUM_MS), [shrunk]);
         assert_eq!(counts.all.load(Relaxed), 1);
     }

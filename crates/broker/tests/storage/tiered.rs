@@ -31,6 +31,8 @@ const PLAIN: [(&str, &str); 2] = [("internal.segment.bytes", "4000"), ("retentio
 const TIERED: [(&str, &str); 3] = [PLAIN[0], PLAIN[1], ("remote.storage.enable", "true")];
 const EARLIEST: i64 = -2;
 const LATEST_TIERED: i64 = -5;
+/// The answer to a deletion that is in effect, and that a crash would undo.
+const NOT_STORED: ErrorCode = ErrorCode::KAFKA_STORAGE_ERROR;
 
 #[test]
 fn a_full_disk_loses_only_the_deleted_segments_that_leave_no_gap() {
@@ -50,13 +52,13 @@ fn a_full_disk_loses_only_the_deleted_segments_that_leave_no_gap() {
     produce(&node, "partly", 3..6);
     produce(&node, "uncopied", 0..6);
     produce(&node, "plain", 0..6);
-    delete_records(&node, "partly", 5);
-    delete_records(&node, "uncopied", 5);
+    assert_eq!(delete_records(&node, "partly", 5), NOT_STORED);
+    assert_eq!(delete_records(&node, "uncopied", 5), NOT_STORED);
     eventually("copied segments go", || local_start(&disk, "partly") >= 2);
     eventually("segments behind no copy go", || local_start(&disk, "uncopied") == 5);
     // Between these deletions a whole round of retention passes over the tiered logs.
     for offset in [1, 2, 3] {
-        delete_records(&node, "plain", offset);
+        assert_eq!(delete_records(&node, "plain", offset), NOT_STORED);
         eventually("retention runs", || local_start(&disk, "plain") == offset);
     }
     assert_eq!(local_start(&disk, "partly"), 2, "the segments without a copy stay");
@@ -72,7 +74,7 @@ fn a_full_disk_loses_only_the_deleted_segments_that_leave_no_gap() {
                 .is_some_and(|start| start <= 5 && (start..6).all(|offset| is_readable(&node, topic, offset)))
         });
     }
-    delete_records(&node, "partly", 5);
+    assert_eq!(delete_records(&node, "partly", 5), ErrorCode::NONE);
     eventually("the rest goes once there is room", || local_start(&disk, "partly") == 5);
 }
 
@@ -82,11 +84,11 @@ fn produce(node: &Node, topic: &'static str, offsets: Range<i64>) {
     }
 }
 
-fn delete_records(node: &Node, topic: &'static str, offset: i64) {
+fn delete_records(node: &Node, topic: &'static str, offset: i64) -> ErrorCode {
     let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset }];
     let topics = vec![DeleteRecordsTopic { name: topic.into(), partitions }];
     let response = node.ask(&DeleteRecordsRequest { topics, timeout_ms: 10_000 }, 2);
-    assert_eq!(response.topics[0].partitions[0].error_code, ErrorCode::NONE);
+    response.topics[0].partitions[0].error_code
 }
 
 fn offset_at(node: &Node, topic: &'static str, timestamp: i64) -> Option<i64> {

@@ -133,7 +133,7 @@ pub struct TopicCost {
 pub struct Advice {
     /// The topic; `None` for advice on all of them.
     pub topic: Option<String>,
-    /// What it would save in a month; 0 if it would not pay.
+    /// Its saving in a month; 0 if it would not pay.
     pub saves_per_month: f64,
     /// A sentence.
     pub text: String,
