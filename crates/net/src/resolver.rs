@@ -7,7 +7,7 @@
 //! - A name has at most one look-up at a time. All callers share it, and none can cancel it.
 //! - A name that had addresses keeps them while look-ups are slow or fail. Only the answer that the name does not
 //!   exist ends that, because its addresses may then be given to another machine.
-//! - A caller waits at most [`Limits::patience`] for a name that has addresses.
+//! - A caller waits at most `Limits::patience` for a name that has addresses.
 
 use std::collections::BTreeMap;
 use std::io;
