@@ -29,7 +29,7 @@ const NICENESS: i32 = 5;
 /// An operation with its retries and pages ends after this many request time-outs, also on a hanging mount.
 const TIMEOUTS_PER_OPERATION: u32 = 10;
 
-/// Who waits for a store's requests.
+/// The kind of work that waits for a store's requests.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Urgency {
     /// The tier: its threads give way to those that serve clients.

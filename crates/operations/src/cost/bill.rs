@@ -84,9 +84,9 @@ impl Requests {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize)]
 #[non_exhaustive]
 pub struct Flow {
-    /// Those of clients whose rack is known.
+    /// The bytes of clients whose rack is known.
     pub measured: f64,
-    /// Those of all others, on the assumption that they are spread evenly over the racks.
+    /// The bytes of all other clients, on the assumption that they are spread evenly over the racks.
     pub estimated: f64,
 }
 

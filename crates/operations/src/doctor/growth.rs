@@ -56,7 +56,7 @@ pub(super) fn judge_compactions(conditions: &[&Condition]) -> Vec<Finding> {
         )
         .because("Tombstones and transaction markers stay until every replica has them, so these logs grow.")
         .step(format!(
-            "start broker {id}, or mend its disk. If it is gone for good, give each topic other replicas:"
+            "start broker {id}, or repair its disk. If it is gone for good, give each topic other replicas:"
         ))
         .run(
             "klamm partition reassign --topic TOPIC --to OTHER_BROKERS --replication-factor NUMBER --execute",
