@@ -56,7 +56,9 @@ impl Lanes {
             let brokers = Brokers {
                 source_leader: route.source.leader,
                 target_leader: route.copy.leader,
-                nearby: nearby_replica(&mirror.source.admin, &route.source.name),
+                // A promotion reads leaders, since it would lose the records that a stalled follower holds back.
+                nearby: nearby_replica(&mirror.source.admin, &route.source.name)
+                    .filter(|_| self.removals == Removals::Followed),
             };
             wanted.entry(brokers).or_default().push(route);
         }
@@ -136,11 +138,14 @@ impl<'m> Lane<'m> {
         );
         let lane = Self { mirror, source, target };
         loop {
+            let asked_ms = mirror.now_ms();
             let cursors = lane.align(&due).await?;
             if !cursors.is_empty() {
                 let (connection, rack) =
                     reader.choose(&mirror.source, (routes[0].source.leader, &lane.source)).await;
                 let session = FetchSession::new(cursors, reader.session_id, removals);
+                let unseen_since_ms = reader.reads_follower().then_some(asked_ms);
+                session.routes().for_each(|route| mirror.progress.begin_session(route, unseen_since_ms));
                 let until = mirror.progress.next_retry(routes).into_iter().chain(reader.session_end()).min();
                 lane.pump(session, (&connection, &rack), until, reader).await?;
             }
@@ -242,7 +247,20 @@ impl<'m> Lane<'m> {
             let began = Instant::now();
             let Ok(room) = in_flight.reserve().await else { return Ok(()) };
             bandwidth.ready().await;
-            let response = Fetch { rack, ..session.request() }.send(connection, Vec::new()).await;
+            let request = Fetch { rack, ..session.request() };
+            let response = tokio::select! {
+                biased;
+                response = request.send(connection, Vec::new()) => Some(response),
+                () = reader.overdue() => None,
+            };
+            let Some(response) = response else {
+                tracing::info!(
+                    "{}: the nearest replica does not answer; reading from the leader",
+                    source.name()
+                );
+                reader.failed();
+                return Ok(());
+            };
             let response = response.context(source.name());
             let response = response.and_then(|response| source.check(response.error_code).map(|()| response));
             let response = response.inspect_err(|_| reader.failed())?;

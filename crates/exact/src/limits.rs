@@ -44,3 +44,5 @@ pub(super) const CATCH_UP_LOOK: Duration = Duration::from_millis(300);
 pub(super) const FOLLOWER_PAUSE: Duration = Duration::from_secs(30);
 /// A follower's end may be outdated, so the leader is asked for its own after this time.
 pub(super) const FOLLOWER_SESSION: Duration = Duration::from_secs(5);
+/// A follower that has not answered so long after its session's end is given up.
+pub(super) const FOLLOWER_GRACE: Duration = Duration::from_secs(3);

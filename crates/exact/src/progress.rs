@@ -45,6 +45,9 @@ pub(super) struct Standing {
     pub(super) source_end_offset: Option<i64>,
     pub(super) is_diverged: bool,
     pub(super) problem: Option<String>,
+    /// The last time at which the leader told its end, while it is not being read: a follower is, or the partition
+    /// fails. The answers for other partitions say nothing about this one then.
+    unseen_since_ms: Option<i64>,
     /// Whether the source's log cannot have been truncated since it was compared.
     is_verified: bool,
     failures: u32,
@@ -78,12 +81,11 @@ impl Progress {
         for route in routes {
             let standing = match old.remove(route.name()) {
                 Some((known, standing)) if known == *route => standing,
-                Some((known, Standing { end_offset, .. })) => {
+                Some((known, Standing { end_offset, source_end_offset, unseen_since_ms, .. })) => {
                     let log = |route: &Route| (route.copy.topic_id, route.copy.mirror_epoch);
-                    Standing {
-                        end_offset: end_offset.filter(|_| log(&known) == log(route)),
-                        ..Standing::default()
-                    }
+                    let kept =
+                        Standing { end_offset, source_end_offset, unseen_since_ms, ..Standing::default() };
+                    if log(&known) == log(route) { kept } else { Standing::default() }
                 }
                 None => Standing::default(),
             };
@@ -126,7 +128,15 @@ impl Progress {
 
     pub(super) fn saw_source_end(&self, route: &Route, end_offset: i64, now_ms: i64) {
         self.saw_source(now_ms);
-        self.with(route, |it| it.source_end_offset = Some(end_offset));
+        self.with(route, |it| {
+            (it.source_end_offset, it.unseen_since_ms) =
+                (Some(end_offset), it.unseen_since_ms.and(Some(now_ms)))
+        });
+    }
+
+    /// The time is `None` for a session with the leader.
+    pub(super) fn begin_session(&self, route: &Route, unseen_since_ms: Option<i64>) {
+        self.with(route, |it| it.unseen_since_ms = unseen_since_ms);
     }
 
     /// A follower may be behind, so its end only raises the one that is known.
@@ -156,6 +166,7 @@ impl Progress {
     pub(super) fn failed(&self, route: &Route, error: &Error) -> bool {
         let pause = |it: &mut Standing| {
             it.is_verified = false;
+            it.unseen_since_ms.get_or_insert(self.source_seen_ms.load(Ordering::Relaxed));
             it.retry_at =
                 Some(Instant::now() + (RETRY_PAUSE_MIN * (1 << it.failures.min(10))).min(RETRY_PAUSE_MAX));
             it.failures = it.failures.saturating_add(1);
@@ -174,6 +185,7 @@ impl Progress {
         );
         tracing::warn!("{}: {} has {problem}", self.flow, route.name());
         self.with(route, |it| {
+            it.unseen_since_ms.get_or_insert(self.source_seen_ms.load(Ordering::Relaxed));
             (it.is_diverged, it.end_offset, it.retry_at, it.problem) = (true, None, None, Some(problem))
         });
     }
@@ -224,22 +236,28 @@ impl Mirror {
         }
     }
 
-    /// Records the partitions that have changed, and always the first, whose time shows that the mirror runs.
+    /// Records the partitions that have changed, and always the first one without a problem, whose time shows that the
+    /// mirror runs. That time holds for all partitions without a problem. Each of the others has its own.
     async fn record_changes(
         &self,
-        recorded: &mut BTreeMap<TopicPartition, (i64, String)>,
+        recorded: &mut BTreeMap<TopicPartition, (i64, Option<i64>, String)>,
         recorded_ms: &mut i64,
     ) -> Result<(), Error> {
-        let seen_ms = self.progress.source_seen_ms.load(Ordering::Relaxed);
-        let (mut commits, mut changes) = (Vec::new(), Vec::new());
-        for (route, standing) in self.progress.all() {
+        let latest_ms = self.progress.source_seen_ms.load(Ordering::Relaxed);
+        let all = self.progress.all();
+        let well = all.iter().filter(|(_, it)| it.problem.is_none() && it.source_end_offset.is_some());
+        let seen_ms = well.filter_map(|(_, it)| it.unseen_since_ms).fold(latest_ms, i64::min);
+        let (mut commits, mut changes, mut has_time) = (Vec::new(), Vec::new(), false);
+        for (route, standing) in all {
             let Some(source_end) = standing.source_end_offset else { continue };
+            let own_ms = standing.unseen_since_ms.filter(|_| standing.problem.is_some());
             let problem: String =
                 standing.problem.unwrap_or_default().chars().take(PROBLEM_CHARS_MAX).collect();
-            let entry = (standing.end_offset.unwrap_or(0), format!("{source_end} {problem}"));
-            if commits.is_empty() || recorded.get(route.name()) != Some(&entry) {
-                let offset =
-                    GroupOffset { metadata: format!("{seen_ms} {}", entry.1), ..GroupOffset::new(entry.0) };
+            let entry = (standing.end_offset.unwrap_or(0), own_ms, format!("{source_end} {problem}"));
+            if own_ms.is_none() && !has_time || recorded.get(route.name()) != Some(&entry) {
+                has_time |= own_ms.is_none();
+                let metadata = format!("{} {}", own_ms.unwrap_or(seen_ms), entry.2);
+                let offset = GroupOffset { metadata, ..GroupOffset::new(entry.0) };
                 changes.push((route.name().clone(), entry));
                 commits.push((route.copy, offset));
             }

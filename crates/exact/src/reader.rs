@@ -1,10 +1,12 @@
 //! The broker that a lane fetches from: the replica in the mirror's rack, or else the leader.
 
+use std::future::pending;
+
 use klamm_client::BrokerConnection;
 use klamm_client::unstable::Nearby;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 
-use super::limits::{FOLLOWER_PAUSE, FOLLOWER_SESSION};
+use super::limits::{FOLLOWER_GRACE, FOLLOWER_PAUSE, FOLLOWER_SESSION};
 use super::site::Site;
 
 /// The choice of one lane, which outlasts its sessions.
@@ -64,6 +66,14 @@ impl Reader {
 
     pub(super) fn reads_follower(&self) -> bool {
         self.follower_until.is_some()
+    }
+
+    /// Waits until the follower's answer is overdue; never returns while the leader is read.
+    pub(super) async fn overdue(&self) {
+        match self.follower_until {
+            Some(until) => sleep_until(until.max(Instant::now()) + FOLLOWER_GRACE).await,
+            None => pending().await,
+        }
     }
 
     /// Returns when the session has to end, so that the follower is tried again or checked.

@@ -31,7 +31,8 @@ pub struct Report {
     pub source_error: Option<String>,
     /// Whether the source was reached, and none of its mirrored topics takes writes.
     pub is_source_fenced: bool,
-    /// The milliseconds since a running mirror last heard from the source.
+    /// The milliseconds since a running mirror last heard from the source. Without the source, this holds for the
+    /// partition that it has not heard of for the longest time.
     pub silence_ms: Option<i64>,
     /// The end offsets of the copies. After a promotion, the offsets from there on hold other records.
     pub copy_ends: BTreeMap<TopicPartition, i64>,
@@ -132,10 +133,8 @@ impl Mirror {
         let mut report = Report {
             status: FlowStatus { flow: self.flow.to_string(), is_exact: true, ..FlowStatus::default() },
             silence_ms: readings
-                .recorded
-                .values()
-                .map(|it| self.now_ms().saturating_sub(it.seen_ms).max(0))
-                .min(),
+                .seen_ms(source_error.is_none())
+                .map(|seen_ms| self.now_ms().saturating_sub(seen_ms).max(0)),
             is_source_fenced: source_error.is_none()
                 && !owned
                     .iter()
@@ -336,6 +335,18 @@ impl Mirror {
 }
 
 impl Readings {
+    /// Returns when a mirror last heard from the source. The recorded ends stand in for a source that is gone, so the
+    /// time must then hold for all of them.
+    fn seen_ms(&self, has_source: bool) -> Option<i64> {
+        let latest_ms = self.recorded.values().map(|it| it.seen_ms).max();
+        let without_problem = self.recorded.values().filter(|it| it.problem.is_none());
+        let shared_ms = without_problem.map(|it| it.seen_ms).max();
+        let copied = self.recorded.iter().filter(|(name, _)| self.copy_ends.contains_key(name));
+        let oldest_ms =
+            copied.filter_map(|(_, it)| if it.problem.is_some() { Some(it.seen_ms) } else { shared_ms });
+        oldest_ms.min().filter(|_| !has_source).or(latest_ms)
+    }
+
     /// `None` if one of the ends is unknown.
     fn missing(&self, name: &TopicPartition) -> Option<Range<i64>> {
         let copied = self.copy_ends.get(name).map_or(Some(0), |end| end.clone().ok())?;

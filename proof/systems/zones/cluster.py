@@ -3,11 +3,13 @@
 import json
 import os
 import re
+import subprocess
 import sys
 import tempfile
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -41,6 +43,16 @@ class StoreInMemory(S3):
         return super().prepare()
 
 
+@dataclass
+class Changes:
+    """The ways in which a node differs from the usual one."""
+
+    # `None` removes a setting.
+    settings: dict[str, object] = field(default_factory=dict)
+    format_options: Sequence[str] = ()
+    wrapper: Sequence[str] = ()
+
+
 class Zone(Machine):
     """A namespace with one node, and the clients that a test starts in it."""
 
@@ -52,7 +64,7 @@ class Zone(Machine):
             rule = ["OUTPUT", "-d", others, "-p", "tcp", *packets.split(), "-m", "comment", "--comment", kind]
             run(*self.inside("iptables", "-A", *rule))
 
-    def start_node(self, program: str, cluster_id: str, voters: tuple[int, ...]) -> None:
+    def start_node(self, program: str, cluster_id: str, voters: tuple[int, ...], changes: Changes) -> None:
         """The program is KAFKA or the path of a binary."""
         listeners = f"CLIENTS://{self.host}:{CLIENT_PORT},NODES://{self.host}:{REPLICATION_PORT}"
         is_voter = self.id in voters
@@ -83,14 +95,15 @@ class Zone(Machine):
         }
         if program != KAFKA:
             settings["remote.log.storage.system.enable"] = "true"
+        settings = {name: value for name, value in (settings | changes.settings).items() if value is not None}
         file = properties(self.work / f"node-{self.id}.properties", settings)
         if program == KAFKA:
             java = ["java", "-Xmx1g", "-cp", f"{kafka_jars(KAFKA_VERSION)}/*"]
             run(*java, "kafka.tools.StorageTool", "format", f"--cluster-id={cluster_id}", "-c", file)
             self.node = self.spawn("node", *java, "kafka.Kafka", file)
         else:
-            run(program, "format", f"--cluster-id={cluster_id}", "--config", file)
-            self.node = self.spawn("node", program, "start", "--config", file)
+            run(program, "format", f"--cluster-id={cluster_id}", "--config", file, *changes.format_options)
+            self.node = self.spawn("node", *changes.wrapper, program, "start", "--config", file)
 
     def restart_node(self) -> None:
         self.node = self.node.again()
@@ -125,6 +138,9 @@ class Zone(Machine):
 class Cluster:
     """Leaves the caller's network for a new one."""
 
+    # The options with which commands log in.
+    login: Sequence[object] = ()
+
     def __init__(
         self, stack: ExitStack, programs: Mapping[int, str] | None = None, voters: tuple[int, ...] = IDS
     ) -> None:
@@ -143,11 +159,23 @@ class Cluster:
         self.distance.wait_for("listening")
         self.zones, self.id = {number: Zone(stack, self.work, number) for number in IDS}, run(KLAMM, "random-uuid")
         for zone in self.zones.values():
-            zone.start_node(programs.get(zone.id, KLAMM), self.id, voters)
+            zone.start_node(programs.get(zone.id, KLAMM), self.id, voters, self.changes(zone))
         self.wait_until_healthy()
 
+    def changes(self, zone: Zone) -> Changes:
+        return Changes()
+
     def klamm(self, *words: object) -> str:
-        return run(KLAMM, *words, "-b", BOOTSTRAP, seconds=200)
+        return run(KLAMM, *words, "-b", BOOTSTRAP, *self.login, seconds=200)
+
+    def findings(self) -> dict[str, Any]:
+        """Returns one of the doctor's findings for each check that has any."""
+        doctor = [KLAMM, "doctor", "--json", "-b", BOOTSTRAP, *map(str, self.login)]
+        report = json.loads(subprocess.run(doctor, capture_output=True, check=False).stdout)
+        return {finding["check"]: finding for finding in report["findings"]}
+
+    def metric(self, name: str, *labels: str) -> float:
+        return sum(zone.metric(name, *labels) for zone in self.zones.values())
 
     def json(self, *words: object) -> Any:
         return json.loads(self.klamm(*words, "--json"))

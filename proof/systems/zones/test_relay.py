@@ -1,10 +1,8 @@
 """Relayed topics under transactions and compaction, while leaders die and the store fails. Needs root."""
 
-import json
 import os
 import shutil
 import signal
-import subprocess
 import threading
 import unittest
 from concurrent.futures import ThreadPoolExecutor
@@ -14,7 +12,6 @@ from functools import partial
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 
 from backup.records import batches
-from harness.launcher import KLAMM
 from harness.waiting import until
 from zones.cluster import BOOTSTRAP, IDS, KAFKA, RELAY, Cluster
 
@@ -129,15 +126,6 @@ class Case(unittest.TestCase):
 
         until(share, lambda found: found >= share_min, seconds=120, what=f"replication by {wanted}")
 
-    def shrinks(self):
-        name = "kafka_server_replicamanager_isrshrinks_total"
-        return sum(zone.metric(name) for zone in self.cluster.zones.values())
-
-    def findings(self):
-        doctor = [KLAMM, "doctor", "--json", "-b", BOOTSTRAP]
-        report = json.loads(subprocess.run(doctor, capture_output=True, check=False).stdout)
-        return [finding["check"] for finding in report["findings"]]
-
 
 class Faults(Case):
     def test_the_store_fails_in_every_way_and_leaders_die(self):
@@ -149,7 +137,7 @@ class Faults(Case):
             with self.subTest("the store stands still"):
                 store.process.send_signal(signal.SIGSTOP)
                 self.wait_for_route("other_rack")
-                until(self.findings, lambda found: "relay-fails" in found, what="the doctor")
+                until(cluster.findings, lambda found: "relay-fails" in found, what="the doctor")
                 store.process.send_signal(signal.SIGCONT)
                 self.wait_for_route("store")
             with self.subTest("the store is down, and comes back empty"):
@@ -170,8 +158,8 @@ class Faults(Case):
                 for topic in TOPICS:
                     cluster.klamm("config", "set", "--topic", topic, f"{RELAY}={value}")
                 self.wait_for_route(route)
-            self.assertEqual(self.shrinks(), 0)
-            until(self.findings, lambda found: "relay-fails" not in found, what="the doctor")
+            self.assertEqual(cluster.metric("kafka_server_replicamanager_isrshrinks_total"), 0)
+            until(cluster.findings, lambda found: "relay-fails" not in found, what="the doctor")
 
             for key in foreign:
                 store.get(key, "-X", "PUT", "-d", "not this cluster's")
