@@ -66,6 +66,7 @@ impl Relay {
                 }
             }
         }
+        self.requests.note_removal(None);
         Ok(())
     }
 
@@ -77,10 +78,10 @@ impl Relay {
     async fn remove(&self, folder: &str, known_objects: u64) -> Result<(), StoreError> {
         self.requests.count(StoreRequest::List, 1);
         self.requests.count(StoreRequest::Delete, known_objects);
-        self.store
-            .remove_folder(folder)
-            .await
-            .inspect_err(|_| self.requests.count_failure(StoreRequest::Delete))
+        let removed = self.store.remove_folder(folder).await;
+        let failure = removed.as_ref().err().map(|error| error.to_string().replace(folder, "FOLDER"));
+        self.requests.note_removal(failure.as_deref());
+        removed.inspect_err(|_| self.requests.count_failure(StoreRequest::Delete))
     }
 }
 

@@ -139,7 +139,7 @@ impl Inbox {
             return Box::pin(async move { Err(format!("the pointer to {key} is not valid")) });
         };
         self.relay.requests.count(StoreRequest::Get, 1);
-        let reading = in_time(store.get(&key, start..start + length));
+        let reading = in_time(store.get(&key, start..start + length), key.clone());
         Box::pin(async move {
             let bytes = reading.await?;
             let is_intact = bytes.len() as u64 == length && section::checksum(&bytes) == checksum;

@@ -14,7 +14,7 @@ use crate::limits::{RELAY_PATIENCE_MS, RELAY_TROUBLE_MS};
 use crate::node::Node;
 
 /// A store's error can be a whole document.
-const REASON_CHARS_MAX: usize = 400;
+const REASON_CHARS_MAX: usize = 500;
 
 /// The kinds of request, as stores price them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,6 +45,8 @@ pub(crate) struct Requests {
     failed: [AtomicU64; StoreRequest::ALL.len()],
     /// By the leader whose records go directly; this broker for those that it cannot store.
     troubles: Mutex<BTreeMap<i32, Trouble>>,
+    /// A sentence, from a removal that has failed until one succeeds.
+    removal_trouble: Mutex<Option<String>>,
 }
 
 /// Failures with only short pauses between them.
@@ -61,20 +63,27 @@ impl Trouble {
     }
 }
 
-/// Gives a request the time that records may wait for it. The time runs from now on.
-pub(super) fn in_time<T>(reply: StoreReply<T>) -> impl Future<Output = Result<T, String>> {
+/// Gives a request for this key the time that records may wait for it. The time runs from now on.
+pub(super) fn in_time<T>(reply: StoreReply<T>, key: String) -> impl Future<Output = Result<T, String>> {
     let limited: Timeout<_> = timeout(Duration::from_millis(RELAY_PATIENCE_MS), reply);
     async move {
         match limited.await {
-            Ok(answer) => answer.map_err(|error| error.to_string()),
+            // An error repeats the long key several times before it tells the cause, which must not be cut off.
+            Ok(answer) => answer.map_err(|error| error.to_string().replace(&key, "OBJECT")),
             Err(_) => Err(format!("the store has not answered within {RELAY_PATIENCE_MS} ms")),
         }
     }
 }
 
+/// Returns a store's error as one line of bounded length.
+fn brief(reason: &str) -> String {
+    format!("{:.REASON_CHARS_MAX$}", reason.split_whitespace().collect::<Vec<_>>().join(" "))
+}
+
 impl Requests {
     pub(super) fn new(node: Arc<Node>) -> Self {
-        Self { node, made: Default::default(), failed: Default::default(), troubles: Mutex::default() }
+        let (troubles, removal_trouble) = Default::default();
+        Self { node, made: Default::default(), failed: Default::default(), troubles, removal_trouble }
     }
 
     pub(crate) fn made(&self, request: StoreRequest) -> u64 {
@@ -85,7 +94,7 @@ impl Requests {
         self.failed[request as usize].load(Relaxed)
     }
 
-    /// Returns a sentence for each leader whose records cannot be relayed at present.
+    /// Returns a sentence for each leader whose records cannot be relayed at present, and one if objects pile up.
     pub(crate) fn troubles(&self) -> Vec<String> {
         let now_ms = self.node.environment().clock.monotonic_ms();
         let troubles = self.troubles.lock();
@@ -93,7 +102,19 @@ impl Requests {
             .values()
             .filter(|trouble| !trouble.is_over(now_ms))
             .filter_map(|trouble| trouble.text.clone())
+            .chain(self.removal_trouble.lock().clone())
             .collect()
+    }
+
+    /// Notes why objects could not be removed, or that they were. A store may allow everything but that.
+    pub(super) fn note_removal(&self, failure: Option<&str>) {
+        let own_id = self.node.node_id();
+        *self.removal_trouble.lock() = failure.map(|reason| {
+            format!(
+                "broker {own_id} cannot delete in the store, so objects with records pile up there: {}",
+                brief(reason)
+            )
+        });
     }
 
     pub(super) fn count(&self, request: StoreRequest, count: u64) {
@@ -119,13 +140,14 @@ impl Requests {
         if now_ms - trouble.since_ms < RELAY_TROUBLE_MS {
             return tracing::debug!("records of broker {leader_id} go directly: {reason}");
         }
-        let (own_id, reason) = (self.node.node_id(), reason.split_whitespace().collect::<Vec<_>>().join(" "));
+        let (own_id, reason) = (self.node.node_id(), brief(reason));
         let what = match request {
             StoreRequest::Put => format!("broker {own_id} cannot write to the store"),
             _ => format!("broker {own_id} cannot get the records of broker {leader_id} through the store"),
         };
         let text = format!(
-            "{what}, so relayed topics are replicated directly, at the full price: {reason:.REASON_CHARS_MAX$}"
+            "{what}, so relayed topics are replicated directly, at the full price (new settings or credentials \
+             for the store need a restart): {reason}"
         );
         let is_new = trouble.text.replace(text.clone()).is_none();
         drop(troubles);

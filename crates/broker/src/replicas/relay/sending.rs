@@ -173,7 +173,7 @@ impl Sender {
         let stored = match relay.next_key(&self.replicas) {
             Some(key) => {
                 relay.requests.count(StoreRequest::Put, 1);
-                in_time(self.store.put(&key, bytes)).await.map(|()| key)
+                in_time(self.store.put(&key, bytes), key.clone()).await.map(|()| key)
             }
             None => Err("no log directory has an id".to_owned()),
         };
