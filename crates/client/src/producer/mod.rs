@@ -211,10 +211,9 @@ impl Producer {
     /// one. See [`network`](crate::network).
     pub fn with_network(config: ProducerConfig, network: Arc<dyn Network>) -> Result<Self, ConfigError> {
         config.validate()?;
-        if config.is_rack_aware() != config.client.rack().is_some() {
-            tracing::warn!(
-                "a producer needs both client.rack and partitioner.rack.aware; one alone has no effect"
-            );
+        // A rack alone is usual, since producers and consumers share files of settings.
+        if config.is_rack_aware() && config.client.rack().is_none() {
+            tracing::warn!("partitioner.rack.aware has no effect without client.rack");
         }
         let transactional_id = config.transactional_id.as_deref();
         let shared = Arc::new(Shared {
