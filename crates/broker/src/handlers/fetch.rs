@@ -33,7 +33,6 @@ use crate::node::Distance;
 use crate::replicas::parking::SessionFetch;
 use crate::replicas::partition::{FetchedPartition, Partition, Reader, Waiting};
 use crate::replicas::replication::Nearby;
-use crate::replicas::traffic::Route;
 use crate::requests::RequestContext;
 use crate::response::{HandlerResult, Outcome, RequestError, Responder, Response};
 use crate::security::client_quotas::{Account, Quota};
@@ -457,10 +456,10 @@ impl Fetch {
             .throttles()
             .leader
             .record(throttled_bytes, self.broker.environment().clock.monotonic_ms());
-        if self.distance == Distance::OtherRack && matches!(self.reader, Reader::Follower { .. }) {
+        if matches!(self.reader, Reader::Follower { .. }) {
             for (partition, answer) in self.found.iter().zip(&fetched.partitions) {
                 if let (Ok(partition), bytes @ 1..) = (partition, answer.record_bytes()) {
-                    partition.traffic().add_route(Route::ReplicatedAcross, bytes as u64);
+                    partition.traffic().place_replicated(self.distance, bytes as u64);
                 }
             }
         }

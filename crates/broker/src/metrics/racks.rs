@@ -12,7 +12,7 @@ use crate::replicas::relay::StoreRequest;
 use crate::replicas::traffic::{Route, TrafficSample};
 
 /// Each route with the values of the labels `traffic` and `route`.
-const ROUTES: [(Route, &str, &str); 8] = [
+const ROUTES: [(Route, &str, &str); 9] = [
     (Route::ProducedInRack, "produced", "same_rack"),
     (Route::ProducedAcross, "produced", "other_rack"),
     (Route::ProducedUnknown, "produced", "unknown"),
@@ -20,6 +20,7 @@ const ROUTES: [(Route, &str, &str); 8] = [
     (Route::ConsumedAcross, "consumed", "other_rack"),
     (Route::ConsumedUnknown, "consumed", "unknown"),
     (Route::ReplicatedAcross, "replicated", "other_rack"),
+    (Route::ReplicatedUnknown, "replicated", "unknown"),
     (Route::Relayed, "replicated", "store"),
 ];
 
@@ -50,14 +51,11 @@ pub(super) fn write(page: &mut Page, metrics: &Metrics, topics: &[(Arc<str>, Tra
 pub(super) fn fact(metrics: &Metrics) -> Value {
     let (node, replicas) = (metrics.node(), metrics.replicas());
     let hosted = replicas.hosted();
-    let topics = replicas.topic_traffic().samples().into_iter().map(|(topic, sample)| {
-        let mut bytes = json!({});
-        for (route, traffic, way) in ROUTES {
-            bytes[traffic][way] = sample.on_route(route).into();
-        }
+    let (present, deleted) = replicas.topic_traffic().samples_and_deleted();
+    let topics = present.into_iter().map(|(topic, sample)| {
         let some_partition = hosted.by_name(&topic).and_then(|topic| topic.partitions().next());
         let is_relayed = some_partition.is_some_and(|partition| partition.is_relayed());
-        json!({ "topic": &*topic, "is_relayed": is_relayed, "bytes": bytes })
+        json!({ "topic": &*topic, "is_relayed": is_relayed, "bytes": bytes(&sample) })
     });
     let made = |request| replicas.relay().map_or(0, |relay| relay.requests().made(request));
     let requests = StoreRequest::ALL.map(|request| (request.name().to_owned(), made(request).into()));
@@ -72,7 +70,16 @@ pub(super) fn fact(metrics: &Metrics) -> Value {
         "object_bytes_min": node.environment().bounds().relay_object_bytes_min,
         "requests": Map::from_iter(requests),
         "topics": Value::from_iter(topics),
+        "deleted_topics": bytes(&deleted),
     })
+}
+
+fn bytes(sample: &TrafficSample) -> Value {
+    let mut bytes = json!({});
+    for (route, traffic, way) in ROUTES {
+        bytes[traffic][way] = sample.on_route(route).into();
+    }
+    bytes
 }
 
 /// Returns the racks that `klamm.rack.subnets` names.

@@ -22,6 +22,8 @@ pub(crate) enum Route {
     ConsumedUnknown,
     /// Sent directly to a follower in another rack; the leader counts them.
     ReplicatedAcross,
+    /// Sent to a follower without a rack.
+    ReplicatedUnknown,
     /// Read from the store; the follower counts them.
     Relayed,
 }
@@ -79,6 +81,15 @@ impl Traffic {
     /// The same for a consumer and [`Traffic::add_out`].
     pub(crate) fn place_out(&self, consumer: Distance, bytes: u64) {
         self.place(consumer, [Route::ConsumedInRack, Route::ConsumedAcross, Route::ConsumedUnknown], bytes);
+    }
+
+    /// Counts the bytes that a follower has fetched, unless they stay in the rack.
+    pub(crate) fn place_replicated(&self, follower: Distance, bytes: u64) {
+        match follower {
+            Distance::SameRack => {}
+            Distance::OtherRack => self.add_route(Route::ReplicatedAcross, bytes),
+            Distance::Unknown => self.add_route(Route::ReplicatedUnknown, bytes),
+        }
     }
 
     fn place(&self, client: Distance, [in_rack, across, unknown]: [Route; 3], bytes: u64) {
@@ -140,7 +151,14 @@ impl Add for TrafficSample {
 /// The traffic of each topic on this broker. It keeps the counters of replicas that have moved away or gone
 /// offline, so a topic's sum never falls.
 #[derive(Default)]
-pub(crate) struct TopicTraffic(Mutex<BTreeMap<Uuid, OfTopic>>);
+pub(crate) struct TopicTraffic(Mutex<Topics>);
+
+#[derive(Default)]
+struct Topics {
+    present: BTreeMap<Uuid, OfTopic>,
+    /// The sum of all topics that were deleted.
+    deleted: TrafficSample,
+}
 
 struct OfTopic {
     name: Arc<str>,
@@ -150,30 +168,45 @@ struct OfTopic {
     earlier: TrafficSample,
 }
 
+impl OfTopic {
+    fn sum(&self) -> TrafficSample {
+        self.earlier + TrafficSample::of(self.partitions.values().map(AsRef::as_ref))
+    }
+}
+
 impl TopicTraffic {
     /// Adds the counters of a replica that is new here.
     pub(crate) fn add(&self, name: &Arc<str>, topic_id: Uuid, index: i32, traffic: Arc<Traffic>) {
         let new =
             || OfTopic { name: name.clone(), partitions: BTreeMap::new(), earlier: TrafficSample::default() };
         let mut topics = self.0.lock();
-        let topic = topics.entry(topic_id).or_insert_with(new);
+        let topic = topics.present.entry(topic_id).or_insert_with(new);
         topic.earlier = topic.earlier + TrafficSample::of(topic.partitions.insert(index, traffic).as_deref());
     }
 
-    /// Forgets a topic that is deleted.
+    /// Moves a topic's traffic to the sum of the deleted ones.
     pub(crate) fn remove(&self, topic_id: Uuid) {
-        self.0.lock().remove(&topic_id);
+        let mut topics = self.0.lock();
+        if let Some(topic) = topics.present.remove(&topic_id) {
+            topics.deleted = topics.deleted + topic.sum();
+        }
     }
 
     /// Returns the topics that have had traffic, by name.
     pub(crate) fn samples(&self) -> Vec<(Arc<str>, TrafficSample)> {
-        let sum =
-            |topic: &OfTopic| topic.earlier + TrafficSample::of(topic.partitions.values().map(AsRef::as_ref));
+        self.samples_and_deleted().0
+    }
+
+    /// Also returns the sum of the deleted topics at the same moment.
+    pub(crate) fn samples_and_deleted(&self) -> (Vec<(Arc<str>, TrafficSample)>, TrafficSample) {
+        let topics = self.0.lock();
         let mut samples: Vec<_> =
-            self.0.lock().values().map(|topic| (topic.name.clone(), sum(topic))).collect();
+            topics.present.values().map(|topic| (topic.name.clone(), topic.sum())).collect();
+        let deleted = topics.deleted;
+        drop(topics);
         samples.retain(|(_, sample)| *sample != TrafficSample::default());
         samples.sort_by(|one, other| one.0.cmp(&other.0));
-        samples
+        (samples, deleted)
     }
 }
 
@@ -204,6 +237,7 @@ mod tests {
             assert_eq!(topics.samples()[0].1.messages_in, expected);
         }
         topics.remove(id);
-        assert_eq!(topics.samples(), []);
+        let (present, deleted) = topics.samples_and_deleted();
+        assert_eq!((present, deleted.messages_in), (vec![], 3000));
     }
 }

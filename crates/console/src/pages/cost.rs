@@ -21,7 +21,11 @@ const MEASURED: Duration = Duration::from_secs(3);
 pub(super) async fn show(visit: &Visit) -> Result<Page> {
     visit.require(AclOperation::DescribeConfigs).await?;
     let (cluster, fields) = (visit.cluster.clone(), &visit.fields);
-    let prices = prices(fields)?;
+    let form = price_form(fields);
+    let prices = match prices(fields) {
+        Ok(prices) => prices,
+        Err(problem) => return Ok(Page { problem: Some(problem), ..Page::new("Clients", form) }),
+    };
     let find = async move { Ok(cost::measure(&cluster.background, MEASURED).await?) };
     let content =
         match visit.cluster.slow.get("cost", LASTING, find).await?.map(|measured| measured.bill(prices)) {
@@ -31,16 +35,19 @@ pub(super) async fn show(visit: &Visit) -> Result<Page> {
                 empty("No traffic between racks to show", html! { "The reason: " (reason) "." })
             }
         };
+    Ok(Page::new("Clients", html! { (form) (live("cost", content)) }))
+}
+
+fn price_form(fields: &Fields) -> Markup {
     let usual = Prices::default();
-    let form = html! {
+    html! {
         form.row method="get" {
             (form::input(fields, "gb", "Price of a GB between racks", &usual.gigabyte.to_string()))
             (form::input(fields, "put", "Of a million PUTs", &usual.million_puts.to_string()))
             (form::input(fields, "get", "Of a million GETs", &usual.million_gets.to_string()))
             button { "Use these prices" }
         }
-    };
-    Ok(Page::new("Clients", html! { (form) (live("cost", content)) }))
+    }
 }
 
 fn prices(fields: &Fields) -> Result<Prices> {
@@ -54,12 +61,8 @@ fn prices(fields: &Fields) -> Result<Prices> {
     Ok(prices)
 }
 
-fn is_estimate(cost: &TopicCost) -> bool {
-    cost.produced.is_estimate() || cost.consumed.is_estimate()
-}
-
 fn per_month(cost: &TopicCost) -> String {
-    format!("{}{:.2}", if is_estimate(cost) { "~" } else { "" }, cost.per_month)
+    format!("{}{:.2}", if cost.is_estimate() { "~" } else { "" }, cost.per_month)
 }
 
 fn summary(bill: &Bill) -> Markup {
@@ -75,10 +78,10 @@ fn summary(bill: &Bill) -> Markup {
             ("Consumers", &bill.total.consumed.shown()),
             ("Requests to the store", &format!("{:.1}/s, {:.2} a month", put + get + list, bill.requests_per_month)),
         ]))
-        @if is_estimate(&bill.total) {
+        @if bill.total.is_estimate() {
             p.notice {
-                "~ marks an estimate: clients of unknown racks count as spread evenly over " (bill.racks) " racks. Set "
-                code { "klamm.rack.subnets" } " to measure them."
+                "~ marks an estimate: clients and followers of unknown racks count as spread evenly over " (bill.racks) " racks. Set "
+                code { "klamm.rack.subnets" } " to measure clients."
             }
         }
     }
@@ -86,7 +89,10 @@ fn summary(bill: &Bill) -> Markup {
 
 fn topics(visit: &Visit, bill: &Bill) -> Markup {
     Listing::new(visit, &bill.topics)
-        .column(Long("Topic"), |cost| link("topics", &cost.topic))
+        .column(Long("Topic"), |cost| match cost.is_sum() {
+            true => html! { (cost.topic) },
+            false => link("topics", &cost.topic),
+        })
         .by("topic", |cost| &cost.topic)
         .column(Number("Producers"), |cost| cost.produced.shown())
         .by("producers", |cost| cost.produced.total())

@@ -88,10 +88,10 @@ fn shown(bill: &Bill) -> String {
         table.render(),
         bill.requests_per_month,
     );
-    if bill.total.produced.is_estimate() || bill.total.consumed.is_estimate() {
+    if bill.total.is_estimate() {
         text += &format!(
-            "\n~ is an estimate: clients of unknown racks count as spread evenly over {} racks. Set klamm.rack.subnets \
-             to measure them.",
+            "\n~ is an estimate: clients and followers of unknown racks count as spread evenly over {} racks. Set \
+             klamm.rack.subnets to measure clients.",
             bill.racks
         );
     }
@@ -107,7 +107,7 @@ fn shown(bill: &Bill) -> String {
 }
 
 fn row(name: &str, cost: &TopicCost) -> [String; 6] {
-    let mark = if cost.produced.is_estimate() || cost.consumed.is_estimate() { "~" } else { "" };
+    let mark = if cost.is_estimate() { "~" } else { "" };
     [
         name.to_owned(),
         cost.produced.shown(),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::measurement::{Bytes, Counters, HIDDEN, Measurement, Routes, TopicCounters};
+use super::measurement::{Bytes, Counters, DELETED, HIDDEN, Measurement, Routes, TopicCounters};
 use crate::units::shown_bytes;
 
 /// Clouds bill a month as 730 hours, and a gigabyte as 2^30 bytes.
@@ -80,13 +80,13 @@ impl Requests {
     }
 }
 
-/// Bytes of clients that go from one rack to another in a second.
+/// Bytes that go from one rack to another in a second.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize)]
 #[non_exhaustive]
 pub struct Flow {
-    /// The bytes of clients whose rack is known.
+    /// The bytes of clients and followers whose rack is known.
     pub measured: f64,
-    /// The bytes of all other clients, on the assumption that they are spread evenly over the racks.
+    /// The bytes of all others, on the assumption that they are spread evenly over the racks.
     pub estimated: f64,
 }
 
@@ -111,7 +111,7 @@ impl Flow {
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 #[non_exhaustive]
 pub struct TopicCost {
-    /// The topic.
+    /// The topic, or `(hidden)` or `(deleted)` for the sum of such topics.
     pub topic: String,
     /// Whether it has `klamm.replication.relay`.
     pub is_relayed: bool,
@@ -125,6 +125,18 @@ pub struct TopicCost {
     pub relayed: f64,
     /// The cost of a month, with the topic's share of the requests to the store.
     pub per_month: f64,
+}
+
+impl TopicCost {
+    /// Whether the cost rests on an estimate.
+    pub fn is_estimate(&self) -> bool {
+        self.produced.is_estimate() || self.replicated.is_estimate() || self.consumed.is_estimate()
+    }
+
+    /// Whether it stands for all hidden topics, or for all deleted ones.
+    pub fn is_sum(&self) -> bool {
+        is_sum(&self.topic)
+    }
 }
 
 /// A change that would lower the bill, or the reason why one would not.
@@ -340,5 +352,9 @@ fn relay_rate_min(broker: &Counters) -> f64 {
 }
 
 fn gets_no_advice(topic: &TopicCounters) -> bool {
-    topic.topic.starts_with("__") || topic.topic == HIDDEN
+    topic.topic.starts_with("__") || is_sum(&topic.topic)
+}
+
+fn is_sum(topic: &str) -> bool {
+    [HIDDEN, DELETED].contains(&topic)
 }

@@ -13,6 +13,8 @@ use crate::nodes::{Answers, ask_all};
 
 /// The name for all topics that the user may not see. No topic can have it.
 pub(super) const HIDDEN: &str = "(hidden)";
+/// The name for all topics that were deleted in the measured time.
+pub(super) const DELETED: &str = "(deleted)";
 
 /// The traffic of all brokers that could be measured.
 #[derive(Debug, Clone)]
@@ -42,6 +44,9 @@ pub(super) struct Counters {
     pub(super) object_bytes_min: f64,
     pub(super) requests: Requests,
     pub(super) topics: Vec<TopicCounters>,
+    /// The sum of the topics that were deleted since the start. Among rates they are the topic [`DELETED`].
+    #[serde(default)]
+    pub(super) deleted_topics: Bytes,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -99,13 +104,25 @@ impl Counters {
         let earlier = earlier.filter(|earlier| earlier.since_ms == self.since_ms).unwrap_or(&start);
         let seconds = (self.uptime_ms - earlier.uptime_ms).max(1) as f64 / 1000.0;
         // The counters of a topic that was created again have fallen, and count from 0.
-        let rate = |now: f64, before: f64| if now >= before { now - before } else { now } / seconds;
+        let growth = |now: f64, before: f64| if now >= before { now - before } else { now };
+        let (less, rate) = (|one: f64, other: f64| (one - other).max(0.0), |count: f64, _| count / seconds);
+        // A deletion moves bytes from one counter to another, so only the growth of their sum tells the new ones.
+        let mut rest = self.all_bytes().with(earlier.all_bytes(), less);
         let before: BTreeMap<_, _> = earlier.topics.iter().map(|topic| (&topic.topic, topic.bytes)).collect();
         for topic in &mut self.topics {
-            topic.bytes = topic.bytes.with(before.get(&topic.topic).copied().unwrap_or_default(), rate);
+            let new = topic.bytes.with(before.get(&topic.topic).copied().unwrap_or_default(), growth);
+            (rest, topic.bytes) = (rest.with(new, less), new.with(new, rate));
         }
-        self.requests = self.requests.with(earlier.requests, rate);
+        let bytes = rest.with(rest, rate);
+        self.topics.push(TopicCounters { topic: DELETED.to_owned(), is_relayed: false, bytes });
+        self.requests = self.requests.with(earlier.requests, |now, before| growth(now, before) / seconds);
         self
+    }
+
+    fn all_bytes(&self) -> Bytes {
+        self.topics
+            .iter()
+            .fold(self.deleted_topics, |sum, topic| sum.with(topic.bytes, |one, other| one + other))
     }
 }
 
@@ -140,7 +157,7 @@ pub fn measure(admin: &Admin, time: Duration) -> Operation<'_, Measurement> {
         // The traffic of topics that the user may not see still belongs to the sum.
         let visible: BTreeSet<_> = topics.iter().map(|topic| &*topic.name).collect();
         for counted in brokers.iter_mut().flat_map(|broker| &mut broker.topics) {
-            if !visible.contains(&*counted.topic) {
+            if !visible.contains(&*counted.topic) && counted.topic != DELETED {
                 HIDDEN.clone_into(&mut counted.topic);
             }
         }

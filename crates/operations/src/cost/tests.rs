@@ -115,6 +115,25 @@ fn rates_survive_a_restart_and_a_topic_that_is_created_again() {
 }
 
 #[test]
+fn a_deleted_topic_keeps_its_share_of_the_requests() {
+    let relayed = |store| Bytes { replicated: Routes { store, ..Routes::default() }, ..Bytes::default() };
+    let named = |name, store| TopicCounters { bytes: relayed(store), ..topic(name, 0.0) };
+    let earlier = Counters { uptime_ms: 1000, ..broker("a", &[named("gone", 600.0), named("kept", 100.0)]) };
+    let mut now =
+        Counters { uptime_ms: 2000, deleted_topics: relayed(800.0), ..broker("a", &[named("kept", 200.0)]) };
+    now.requests.put = 10.0;
+    let shares = |earlier| {
+        let measurement =
+            Measurement { brokers: vec![now.clone().rates_since(earlier)], ..three_brokers(&[]) };
+        let bill = measurement.bill(Prices::default()).unwrap();
+        let percent = |cost: &TopicCost| 100.0 * cost.per_month / bill.requests_per_month;
+        Vec::from_iter(bill.topics.iter().map(|cost| format!("{} {:.0}", cost.topic, percent(cost))))
+    };
+    assert_eq!(shares(None), ["(deleted) 80", "kept 20"]);
+    assert_eq!(shares(Some(&earlier)), ["(deleted) 67", "kept 33"]);
+}
+
+#[test]
 fn a_cluster_in_one_rack_has_no_bill() {
     let refusal = Measurement { racks: 1, ..three_brokers(&[]) }.bill(Prices::default()).unwrap_err();
     assert!(refusal.contains("broker.rack"));
