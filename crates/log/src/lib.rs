@@ -44,7 +44,7 @@ pub use index::{
     AbortedTransaction, OffsetPosition, TimestampOffset, read_offset_index, read_time_index,
     read_transaction_index,
 };
-pub use journal::{Journal, Retirement};
+pub use journal::{Journal, Retirement, has_journal};
 pub use log::{
     AppendError, Appended, Cleanable, Compacted, CompactionError, DeletedSegments, FileSlice, FlushDue,
     Flushed, LeaderAppend, Log, LogOpening, ReadError, ReadHint, RecoveryReport, Slice, Truncation,

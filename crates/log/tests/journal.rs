@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use klamm_log::disk::Disk;
 use klamm_log::disk::simulated::{Crash, SimulatedDisk};
+use klamm_log::disk::{Access, Disk};
 use klamm_log::{
     LeaderAppend, Loading, Log, LogConfig, LogDirs, StorageError, TopicPartition, flush_together,
 };
@@ -116,6 +116,62 @@ fn a_replay_leaves_alone_what_another_program_has_written() {
     let conflicts =
         report.recovered.iter().filter(|(_, report)| report.to_string().contains("another program"));
     assert_eq!(Vec::from_iter(conflicts.map(|(name, _)| name.partition)), [0, 1]);
+}
+
+#[test]
+fn a_replay_leaves_alone_a_segment_that_another_program_has_rewritten_or_ended() {
+    let disk = SimulatedDisk::seeded(1);
+    drop(journaled(&disk));
+    let (longer, large) = ("a record that is longer than the first", "x".repeat(5900));
+    run_without_journal(&disk, |dirs| {
+        let rewritten = dirs.get(&partition(0)).unwrap().log;
+        rewritten.truncate_to(0, 0).unwrap();
+        assert!(append(&rewritten, longer) && append(&rewritten, longer));
+        let ended = dirs.get(&partition(1)).unwrap().log;
+        ended.truncate_to(1, 0).unwrap();
+        assert!(append(&ended, &large));
+    });
+    let dirs = try_start(&disk).unwrap();
+    assert_eq!(texts(&dirs.get(&partition(0)).unwrap().log), [longer, longer]);
+    assert_eq!(texts(&dirs.get(&partition(1)).unwrap().log), ["first", &large]);
+}
+
+/// Returns a disk whose logs have four committed records, of which three are only in the journal.
+fn after_power_loss() -> SimulatedDisk {
+    let disk = SimulatedDisk::seeded(1);
+    let (dirs, logs) = journaled(&disk);
+    // The second record's batch is one byte longer than the first.
+    let first_bytes = logs[0].size() / 2;
+    for value in ["third", "fourth"] {
+        assert!(logs.iter().all(|log| append(log, value)));
+        assert!(flush_together(&logs).iter().all(Result::is_ok));
+    }
+    assert!(logs.iter().all(|log| log.set_high_watermark(4) == 4));
+    dirs.checkpoint_high_watermarks().unwrap();
+    drop((dirs, logs));
+    disk.restart(Crash::Process);
+    for number in 0..PARTITIONS {
+        let segment = format!("/a/{}/00000000000000000000.log", partition(number));
+        disk.open(Path::new(&segment), Access::Write).unwrap().set_size(first_bytes).unwrap();
+    }
+    disk
+}
+
+#[test]
+fn a_damaged_journal_stops_the_start_and_the_lost_records_are_named() {
+    assert!(try_start(&after_power_loss()).unwrap().losses().is_empty());
+    let (disk, file) = (after_power_loss(), Path::new(JOURNAL_FILES[1]));
+    disk.corrupt(file, 30, b"damage").unwrap();
+    let config_of = |_: &TopicPartition| config();
+    let loading = Loading { config_of: &config_of, except: &metadata(), threads: 1, now_ms: 0 };
+    for _ in 0..2 {
+        let error = open(&disk, &["/a"]).unwrap().load(&loading).unwrap_err().to_string();
+        assert!(error.contains("damaged at byte 0") && error.contains("truncate --size 0"), "{error}");
+    }
+    disk.open(file, Access::Write).unwrap().set_size(0).unwrap();
+    let losses = try_start(&disk).unwrap().losses();
+    assert_eq!(losses.len(), PARTITIONS as usize);
+    assert_eq!(losses[0], format!("/a/{} lacked the committed offsets 1 to 3", partition(0)));
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Loading all partitions on start.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -82,9 +83,9 @@ impl LogDirs {
         let mut folders = Vec::new();
         let mut directories: Vec<_> = self.online().collect();
         directories.sort_by_key(|directory| directory.path());
-        let mut report = LoadReport::default();
+        let (mut report, mut replayed) = (LoadReport::default(), BTreeMap::new());
         for directory in directories {
-            if !self.replay_journal(directory, &mut report)? {
+            if !self.replay_journal(directory, &mut replayed)? {
                 continue;
             }
             let found = self.folders_of(directory, loading);
@@ -96,7 +97,9 @@ impl LogDirs {
             match outcome {
                 Ok((replica, recovery)) => {
                     report.summarized += usize::from(recovery.is_none());
-                    let recovery = recovery.map(|report| *report).unwrap_or_default();
+                    let mut recovery = recovery.map(|report| *report).unwrap_or_default();
+                    recovery.repairs.extend(replayed.remove(&folder.partition));
+                    self.note_loss(&folder, &replica.log);
                     self.add_loaded(folder, replica, recovery, loading.now_ms, &mut report)
                 }
                 Err(error) => {
@@ -117,7 +120,7 @@ impl LogDirs {
     fn replay_journal(
         &self,
         directory: &Arc<LogDirectory>,
-        report: &mut LoadReport,
+        replayed: &mut BTreeMap<TopicPartition, String>,
     ) -> Result<bool, StorageError> {
         let notes = match replay::run(&*self.disk, directory.path(), directory.was_clean()) {
             Ok(notes) => notes,
@@ -128,13 +131,27 @@ impl LogDirs {
                 return if directory.is_online() { Err(error) } else { Ok(false) };
             }
         };
-        let with_report =
-            |(partition, note)| (partition, RecoveryReport { repairs: vec![note], ..Default::default() });
-        report.recovered.extend(notes.into_iter().map(with_report));
+        replayed.extend(notes);
         self.volume(directory)
             .journal
             .get_or_init(|| Journal::new(directory.path(), self.disk.journal_file_bytes()));
         Ok(true)
+    }
+
+    /// Notes it if a log that flushes each record ends before its checkpointed high watermark.
+    fn note_loss(&self, folder: &Folder, log: &Log) {
+        let (committed, end) = (folder.offsets.high_watermarks.get(&folder.partition), log.log_end_offset());
+        let flushes_all = folder.kind == FolderKind::Current && log.config().flush_messages == 1;
+        if let Some(committed) = committed.filter(|committed| flushes_all && *committed > end) {
+            let loss =
+                format!("{} lacked the committed offsets {end} to {}", folder.path.display(), committed - 1);
+            self.losses.lock().push(loss);
+        }
+    }
+
+    /// Returns a sentence for each log with `flush.messages=1` that lacked committed records when it was loaded.
+    pub fn losses(&self) -> Vec<String> {
+        self.losses.lock().clone()
     }
 
     /// Keeps the name of a partition whose folder cannot be loaded from being used for a new one.

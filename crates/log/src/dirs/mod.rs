@@ -132,6 +132,8 @@ pub struct LogDirs {
     /// Held while a move begins or ends, or a replica is removed. The end of a move writes to the disk, and
     /// look-ups in `contents` must not wait for that. Locked before `contents`.
     changing: Mutex<()>,
+    /// A sentence for each log that lacked flushed records when it was loaded.
+    losses: Mutex<Vec<String>>,
 }
 
 /// Why the log directories cannot be used.
@@ -218,6 +220,7 @@ impl LogDirs {
             directories,
             failure_listener: FailureListener::default(),
             cordoned: RwLock::default(),
+            losses: Mutex::default(),
             contents: RwLock::default(),
             deleted: Mutex::default(),
             folders_made: AtomicU64::new(0),

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use crate::bounds::{INDEX_READ_BYTES, TRANSACTIONS_READ_MAX};
 use crate::disk::{self, File};
 use crate::error::StorageError;
-use crate::files::SegmentFile;
+use crate::files::{FileHandle, SegmentFile};
 
 const ENTRY_BYTES: usize = 34;
 const VERSION: i16 = 0;
@@ -70,10 +70,34 @@ impl TransactionIndex {
     }
 
     pub(crate) fn append(&self, entry: AbortedTransaction) -> Result<(), StorageError> {
+        self.append_to(&self.file.handle_or_create()?, entry)
+    }
+
+    /// Writes zeros in place of the next entries, so that [`Self::append_to`] needs neither room nor a descriptor.
+    /// Call [`Self::give_room_back`] unless the entries follow. A recovery takes the zeros for a torn entry.
+    pub(crate) fn make_room(&self, entries: usize) -> Result<FileHandle, StorageError> {
+        let position = self.known(&mut self.length.lock())?;
+        let file = self.file.handle_or_create()?;
+        let written =
+            disk::write_all_at(&*file, &mut [IoSlice::new(&vec![0; entries * ENTRY_BYTES])], position);
+        if let Err(e) = written {
+            self.give_room_back(&file)?;
+            return Err(self.file.error("write", e));
+        }
+        Ok(file)
+    }
+
+    pub(crate) fn give_room_back(&self, file: &FileHandle) -> Result<(), StorageError> {
+        let length = self.known(&mut self.length.lock())?;
+        file.set_size(length).map_err(|e| self.file.error("truncate", e))?;
+        self.file.note_change();
+        Ok(())
+    }
+
+    pub(crate) fn append_to(&self, file: &FileHandle, entry: AbortedTransaction) -> Result<(), StorageError> {
         let mut length = self.length.lock();
         let position = self.known(&mut length)?;
-        let file = self.file.handle_or_create()?;
-        disk::write_all_at(&*file, &mut [IoSlice::new(&entry.to_bytes())], position)
+        disk::write_all_at(&**file, &mut [IoSlice::new(&entry.to_bytes())], position)
             .map_err(|e| self.file.error("write", e))?;
         self.file.note_change();
         *length = Some(position + ENTRY_BYTES as u64);

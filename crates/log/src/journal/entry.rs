@@ -5,12 +5,14 @@
 //! | 4 | the CRC-32C of the rest of the entry, continued from the checksum of the entry before |
 //! | 4 | the length of the entry |
 //! | 8 | the generation of the file |
-//! | 1 | the kind |
+//! | 1 | the kind; its highest bit marks the first entry of a write |
 //! | 2 + n | the partition's folder, with its length |
 //! | 16 + 8 + 8 + n | only for records: the topic id, the segment's base offset, the position in it, and the batches |
 //!
 //! A file is used again without being cleared. Its entries end before the first one that does not continue the chain
 //! of checksums, so neither an entry of an earlier generation nor a record that looks like one is taken.
+
+use std::ops::RangeInclusive;
 
 use klamm_protocol::Uuid;
 
@@ -21,6 +23,11 @@ const KIND_AT: usize = 16;
 const RECORDS: u8 = 1;
 const VOID: u8 = 2;
 const RETIRED: u8 = 3;
+/// All entries before one with this bit were synced before it was written.
+const BEGINS_WRITE: u8 = 0x80;
+
+/// Bounds the search behind a damaged entry, since users' records can look like entries.
+const CANDIDATES_MAX: usize = 64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Entry<'a> {
@@ -78,7 +85,7 @@ impl<'a> Entry<'a> {
         let [kind] = take(&mut rest)?;
         let folder_bytes = u16::from_le_bytes(take(&mut rest)?);
         let folder = str::from_utf8(rest.split_off(..usize::from(folder_bytes))?).ok()?;
-        match kind {
+        match kind & !BEGINS_WRITE {
             RECORDS => Some(Self::Records(Records {
                 folder,
                 topic_id: Uuid::from_u128(u128::from_le_bytes(take(&mut rest)?)),
@@ -95,6 +102,9 @@ impl<'a> Entry<'a> {
 
 /// Completes written entries for their place behind one with this checksum, and returns the last checksum.
 pub(super) fn seal(mut entries: &mut [u8], generation: u64, mut checksum: u32) -> u32 {
+    if let Some(kind) = entries.get_mut(KIND_AT) {
+        *kind |= BEGINS_WRITE;
+    }
     while let Some(entry) = length_of(entries).and_then(|length| entries.split_off_mut(..length)) {
         entry[GENERATION_AT..KIND_AT].copy_from_slice(&generation.to_le_bytes());
         checksum = crc32c::crc32c_append(checksum, &entry[CHECKSUM_BYTES..]);
@@ -116,6 +126,24 @@ pub(super) fn parse(mut rest: &[u8]) -> Option<Content<'_>> {
         content.bytes += entry.len();
     }
     Some(content)
+}
+
+/// Whether the bytes behind a file's valid beginning have a later write of one of these generations. A power loss
+/// tears only the last write, so the file is damaged then.
+pub(super) fn has_later_write(rest: &[u8], generations: &RangeInclusive<u64>) -> bool {
+    let entry_at = |at: usize| {
+        let from = rest.get(at..)?;
+        let generation = u64::from_le_bytes(take(&mut from.get(GENERATION_AT..)?)?);
+        from.get(..length_of(from).filter(|_| generations.contains(&generation))?)
+    };
+    let pairs = (0..rest.len())
+        .filter_map(|at| entry_at(at).and_then(|entry| Some((entry, entry_at(at + entry.len())?))));
+    pairs.filter(|(_, next)| next[KIND_AT] & BEGINS_WRITE != 0).take(CANDIDATES_MAX).any(
+        |(mut entry, next)| {
+            let checksum = take(&mut entry).map_or(0, u32::from_le_bytes);
+            next[..CHECKSUM_BYTES] == crc32c::crc32c_append(checksum, &next[CHECKSUM_BYTES..]).to_le_bytes()
+        },
+    )
 }
 
 /// Returns the length that the first entry claims, if an entry can be that short.

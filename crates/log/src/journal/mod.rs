@@ -89,6 +89,11 @@ pub struct Retirement {
     up_to: Sequence,
 }
 
+/// Whether a log directory has a journal. Its node then runs, or has not stopped cleanly.
+pub fn has_journal(disk: &dyn Disk, directory: &Path) -> bool {
+    [0, 1].into_iter().any(|generation| disk.metadata(&files::path(directory, generation)).is_ok())
+}
+
 impl Journal {
     pub(crate) fn new(directory: &Path, file_bytes: u64) -> Arc<Self> {
         let directory = directory.to_owned();

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use klamm_records::BatchHeader;
 
@@ -15,10 +15,13 @@ use crate::bounds::JOURNAL_READ_BYTES_MAX;
 use crate::checkpoint::PartitionMetadata;
 use crate::disk::{self, Access, Disk, File};
 use crate::error::{SYNC, StorageError};
-use crate::names::{FileKind, TopicPartition, file_name};
+use crate::names::{FileKind, TopicPartition, file_name, parse_file_name};
 
 /// The end of a batch's base offset and length. The length counts the bytes from there on.
 const LENGTH_END: usize = 12;
+
+/// The operation of a replay's errors. Whoever makes room for it might otherwise remove the journal.
+const RESTORE: &str = "restore acknowledged records from .klamm-journal-*, which must be kept, to";
 
 /// The outcome of one entry.
 enum Restored {
@@ -35,8 +38,21 @@ pub(crate) fn run(
 ) -> Result<Vec<(TopicPartition, String)>, StorageError> {
     let paths = [files::path(directory, 0), files::path(directory, 1)];
     let bytes = [read(disk, &paths[0])?, read(disk, &paths[1])?];
-    let [first, second] = [0, 1].map(|number| parse(disk, &paths[number], &bytes[number]));
+    let [first, second] = [0, 1].map(|number| parse(&paths[number], &bytes[number]));
     let mut contents = [first?, second?];
+    if !was_clean {
+        check_ends(&paths, &bytes, &contents)?;
+    }
+    // This gives a full disk the room for the replay.
+    for (number, content) in contents.iter().enumerate() {
+        let other = &contents[1 - number];
+        let is_retired = other.generation > content.generation && other.entries.contains(&Entry::Retired);
+        let (path, needed_bytes) = (&paths[number], if is_retired { 0 } else { content.bytes });
+        if needed_bytes < bytes[number].len() {
+            let cut = disk.open(path, Access::Write).and_then(|file| file.set_size(needed_bytes as u64));
+            cut.map_err(|e| StorageError::new("truncate", path, e))?;
+        }
+    }
     contents.sort_by_key(|content| content.generation);
     let mut notes = Vec::new();
     let by_folder = live_records(&contents);
@@ -65,16 +81,32 @@ fn read(disk: &dyn Disk, path: &Path) -> Result<Vec<u8>, StorageError> {
     }
 }
 
-/// Also cuts off what follows the entries, which gives a full disk the room for their replay.
-fn parse<'a>(disk: &dyn Disk, path: &Path, bytes: &'a [u8]) -> Result<Content<'a>, StorageError> {
-    let unknown =
-        || StorageError::damaged("read", path, "it has an entry of a later release; start that release");
-    let content = entry::parse(bytes).ok_or_else(unknown)?;
-    if content.bytes < bytes.len() {
-        let cut = disk.open(path, Access::Write).and_then(|file| file.set_size(content.bytes as u64));
-        cut.map_err(|e| StorageError::new("truncate", path, e))?;
+fn parse<'a>(path: &Path, bytes: &'a [u8]) -> Result<Content<'a>, StorageError> {
+    entry::parse(bytes).ok_or_else(|| {
+        StorageError::damaged("read", path, "it has an entry of a later release; start that release")
+    })
+}
+
+/// Fails if a file's entries end at damage, behind which are entries that a replay needs.
+fn check_ends(
+    paths: &[PathBuf; 2],
+    bytes: &[Vec<u8>; 2],
+    contents: &[Content<'_>; 2],
+) -> Result<(), StorageError> {
+    let newer = &contents[usize::from(contents[1].generation > contents[0].generation)];
+    let oldest = newer.generation.saturating_sub(u64::from(!newer.entries.contains(&Entry::Retired)));
+    let needed = oldest.max(1)..=newer.generation + 1;
+    for ((path, bytes), Content { bytes: end, .. }) in paths.iter().zip(bytes).zip(contents) {
+        if entry::has_later_write(&bytes[*end..], &needed) {
+            let what = format!(
+                "it is damaged at byte {end}, and acknowledged records follow. First give each partition that waits for \
+                 this broker another leader, with `klamm partition elect-leader --unclean`, or the other replicas lose \
+                 them too. Then run `truncate --size {end}` on the file"
+            );
+            return Err(StorageError::damaged("read", path, what));
+        }
     }
-    Ok(content)
+    Ok(())
 }
 
 /// Returns the records that are neither retired nor void, in their order.
@@ -101,11 +133,16 @@ fn restore_log(
         Err(error) if error.is_damage() => None,
         read => match read? {
             Some(metadata) => Some(metadata.topic_id),
+            None if disk.metadata(folder).is_ok() => None,
             None => return Ok(None),
         },
     };
     let own =
         Vec::from_iter(entries.iter().filter(|records| topic_id.is_none_or(|id| id == records.topic_id)));
+    let names = disk.list(folder).map_err(|e| StorageError::new("list", folder, e))?;
+    let files = names.iter().filter_map(|file| parse_file_name(&file.name));
+    let segments = files.filter(|(_, kind, suffix)| *kind == FileKind::Log && suffix.is_empty());
+    let base_offsets = Vec::from_iter(segments.map(|(base_offset, ..)| base_offset));
     let mut restored_bytes = 0;
     for of_segment in own.chunk_by(|one, next| one.base_offset == next.base_offset) {
         let path = folder.join(file_name(of_segment[0].base_offset, FileKind::Log));
@@ -113,9 +150,10 @@ fn restore_log(
             Err(e) if e.kind() == io::ErrorKind::NotFound => continue,
             opened => opened.map_err(|e| StorageError::new("open", &path, e))?,
         };
-        let mut conflict = None;
+        let later = base_offsets.iter().copied().filter(|offset| *offset > of_segment[0].base_offset);
+        let (end_offset, mut conflict) = (later.min().unwrap_or(i64::MAX), None);
         for records in of_segment {
-            match restore(&*file, records).map_err(|e| StorageError::new("restore", &path, e))? {
+            match restore(&*file, records, end_offset).map_err(|e| StorageError::new(RESTORE, &path, e))? {
                 Restored::Bytes(count) => restored_bytes += count,
                 Restored::Conflict => {
                     conflict = Some(records.position);
@@ -123,7 +161,6 @@ fn restore_log(
                 }
             }
         }
-        // Bytes that were equal may be only in the page cache, if just the process has ended.
         file.sync_data().map_err(|e| StorageError::new(SYNC, &path, e))?;
         if let Some(position) = conflict {
             return Ok(Some(format!(
@@ -136,7 +173,8 @@ fn restore_log(
     Ok((restored_bytes > 0).then(|| format!("{restored_bytes} bytes were restored from the journal")))
 }
 
-fn restore(file: &dyn File, records: &Records<'_>) -> io::Result<Restored> {
+/// `end_offset` is the base offset of the next segment.
+fn restore(file: &dyn File, records: &Records<'_>, end_offset: i64) -> io::Result<Restored> {
     if file.size()? < records.position {
         return Ok(Restored::Conflict);
     }
@@ -144,22 +182,47 @@ fn restore(file: &dyn File, records: &Records<'_>) -> io::Result<Restored> {
     let mut present = vec![0; records.batches.len()];
     let count = disk::read_up_to_at(file, &mut present, records.position)?;
     if count == present.len() && present == records.batches {
+        // After a failed write-back, Linux keeps the lost bytes in its cache as if they were on the device.
+        disk::write_all_at(file, &mut [IoSlice::new(records.batches)], records.position)?;
         return Ok(Restored::Bytes(0));
+    }
+    let mut batches = klamm_records::batches(records.batches).map_while(Result::ok);
+    let overlaps = batches.any(|batch| batch.header().last_offset() >= end_offset);
+    // Compaction has moved the batches if none begins where the entry does.
+    if overlaps || !is_torn(&present, records.batches) && !begins_batch(file, records.position)? {
+        return Ok(Restored::Conflict);
     }
     let mut at = 0;
     while let Some(length) =
         batch_length(&records.batches[at..]).filter(|length| at + length <= present.len())
     {
-        let mut pairs = present[at..at + length].iter().zip(&records.batches[at..]);
         // The checksum leaves out a batch's first bytes, so one that lacks only those would pass as intact.
-        let is_torn = pairs.all(|(present, own)| present == own || *present == 0);
-        if !is_torn && is_intact_batch(file, records.position + at as u64)? {
+        if !is_torn(&present[at..at + length], &records.batches[at..])
+            && is_intact_batch(file, records.position + at as u64)?
+        {
             return Ok(Restored::Conflict);
         }
         at += length;
     }
     disk::write_all_at(file, &mut [IoSlice::new(records.batches)], records.position)?;
     Ok(Restored::Bytes(records.batches.len()))
+}
+
+/// Whether a file's bytes differ from the journal's only where they are zero.
+fn is_torn(present: &[u8], own: &[u8]) -> bool {
+    present.iter().zip(own).all(|(present, own)| present == own || *present == 0)
+}
+
+/// Whether the batches from the file's start lead to this position. It reads the length of each.
+fn begins_batch(file: &dyn File, position: u64) -> io::Result<bool> {
+    let mut at = 0;
+    while at < position {
+        let mut front = [0; LENGTH_END];
+        disk::read_up_to_at(file, &mut front, at)?;
+        let Some(length) = batch_length(&front) else { break };
+        at += length as u64;
+    }
+    Ok(at == position)
 }
 
 /// Returns the length that the first batch claims.

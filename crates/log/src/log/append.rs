@@ -1,6 +1,7 @@
 //! Appending. A leader assigns offsets to the batches; a follower copies them with the offsets that
 //! they have.
 
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -10,6 +11,8 @@ use thiserror::Error;
 use super::batches::{Batches, OneBatch};
 use super::{Log, State};
 use crate::error::StorageError;
+use crate::files::FileHandle;
+use crate::index::TransactionIndex;
 use crate::producers::{AppendOrigin, BatchMetadata, ProducerError, Rules, Staged, VerificationGuard};
 use crate::segment::{Appender, Segment};
 
@@ -250,14 +253,25 @@ impl Log {
         let rolled = self.roll_if_due(state, batches, now_ms)?;
         let segment = self.active();
         state.is_changed = true;
-        batches.write(&segment, &mut state.appender, &self.config.load())?;
+        // A full disk has to refuse an abort's index entry before its marker is written.
+        let aborts = staged.aborts();
+        let index = (aborts > 0).then(|| segment.transaction_index().make_room(aborts)).transpose()?;
+        if let Err(error) = batches.write(&segment, &mut state.appender, &self.config.load()) {
+            index.iter().try_for_each(|file| segment.transaction_index().give_room_back(file))?;
+            return Err(error.into());
+        }
         let next_offset = last.last_offset + 1;
         // The epoch is noted after the write, so that a failed write leaves none. It is noted
         // before the log end moves, so that a reader finds an epoch for every offset.
         batches.iter().filter_map(|batch| batch.header.as_ref()).for_each(|header| self.note_epoch(header));
         // The producer state is updated before the log end moves. Otherwise the last stable offset
         // could pass the first batch of a transaction.
-        self.commit(state, &segment, staged, next_offset)?;
+        self.commit(
+            state,
+            index.as_ref().map(|file| (segment.transaction_index(), file)),
+            staged,
+            next_offset,
+        )?;
         debug_assert_eq!(state.producers.end_offset(), next_offset, "the producer state is at the log end");
         self.end_offset.store(next_offset, Ordering::Release);
         let flush_due = self.flush_due(next_offset, rolled);
@@ -287,16 +301,19 @@ impl Log {
     fn commit(
         &self,
         state: &mut State,
-        segment: &Segment,
+        index: Option<(&TransactionIndex, &FileHandle)>,
         staged: Staged,
         next_offset: i64,
     ) -> Result<(), StorageError> {
         let is_unchanged = staged.is_empty();
-        for aborted in state.producers.commit(staged, next_offset) {
-            // Without its index entry an aborted transaction would be read as committed, so a
-            // failure ends all appends.
-            let appended = segment.transaction_index().append(aborted);
-            appended.inspect_err(|_| self.is_failed.store(true, Ordering::Release))?;
+        let aborted = state.producers.commit(staged, next_offset);
+        if let Some((index, file)) = index
+            && let Err(error) = aborted.into_iter().try_for_each(|aborted| index.append_to(file, aborted))
+        {
+            // Without its index entry an aborted transaction would be read as committed. So this ends all appends, and
+            // counts as a broken disk even if it is only full.
+            self.fail();
+            return Err(StorageError::new(error.operation, &error.path, io::Error::other(error.source)));
         }
         if !is_unchanged {
             self.publish_first_unstable(state);

@@ -76,10 +76,17 @@ impl Recovery<'_> {
 
     /// Rebuilds the missing indexes of flushed segments from their batches. On a full disk such a
     /// segment stays without indexes.
+    ///
+    /// After a crash it also rebuilds those of a segment that ends at the recovery point. A roll has written their last
+    /// entries after the flush, and without the right largest timestamp retention could take the segment at once.
     fn restore_indexes(&mut self, segments: &mut Segments, listing: &Listing) -> Result<(), StorageError> {
         let unflushed = self.first_unflushed(segments);
-        for segment in &mut segments[..unflushed] {
-            if !listing.without_index.contains(&segment.base_offset()) || segment.size() == 0 {
+        let is_at_roll =
+            segments.get(unflushed).is_some_and(|it| it.base_offset() == self.opening.recovery_point);
+        for (number, segment) in segments[..unflushed].iter_mut().enumerate() {
+            let is_missing = listing.without_index.contains(&segment.base_offset());
+            let may_be_torn = !self.opening.was_clean && is_at_roll && number + 1 == unflushed;
+            if !is_missing && !may_be_torn || segment.size() == 0 {
                 continue;
             }
             let path = segment.file().path();
@@ -88,7 +95,9 @@ impl Recovery<'_> {
                 *segment = Arc::new(segment.without_indexes(self.home)?);
                 continue;
             }
-            self.report.repairs.push(format!("{} had no index and was read to make it", path.display()));
+            if is_missing {
+                self.report.repairs.push(format!("{} had no index and was read to make it", path.display()));
+            }
             segment.rebuild_indexes(self.opening.config.index_interval_bytes)?;
         }
         Ok(())

@@ -120,6 +120,11 @@ impl Staged {
         self.producers.is_empty()
     }
 
+    /// Counts the transactions that the batches abort.
+    pub(crate) fn aborts(&self) -> usize {
+        self.completed.iter().filter(|completed| completed.is_aborted).count()
+    }
+
     fn producer(&mut self, states: &ProducerStates, producer_id: i64) -> usize {
         let first = self.producers.first().filter(|first| first.state.producer_id == producer_id).map(|_| 0);
         first.or_else(|| self.places.get(&producer_id).copied()).unwrap_or_else(|| {

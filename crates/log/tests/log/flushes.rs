@@ -83,3 +83,20 @@ fn the_only_replica_commits_what_it_appends_unless_it_is_to_be_flushed() {
     append(&log, batch(1000, &["c"])).unwrap();
     assert_eq!((log.high_watermark(), log.advance_if_alone(3)), (2, None));
 }
+
+#[test]
+fn a_segment_that_was_rolled_after_its_flush_keeps_its_age_through_a_power_loss() {
+    let config = || LogConfig { retention_ms: 1000, ..small() };
+    let (disk, log) = new_log(config());
+    assert!((0..2).all(|_| append(&log, batch(5000, &["a"])).is_ok()));
+    log.flush(2).unwrap();
+    append(&log, batch(5000, &["b"])).unwrap();
+    drop(log);
+    disk.corrupt(&Path::new(DIR).join("00000000000000000000.timeindex"), 0, &[0; 12]).unwrap();
+
+    let (log, _) =
+        open_simulated(&disk, LogOpening { was_clean: false, recovery_point: 2, ..with(config()) });
+    log.set_high_watermark(3);
+    assert_eq!(log.delete_old_segments(5500).unwrap().count, 0);
+    assert_eq!(log.delete_old_segments(6500).unwrap().log_start_offset, 3);
+}

@@ -77,6 +77,30 @@ fn aborted_transactions_are_found_anywhere_in_a_long_index() {
 }
 
 #[test]
+fn an_abort_that_a_full_disk_refuses_succeeds_once_there_is_room() {
+    let mut refusals = 0;
+    for room in 0..150 {
+        let (disk, log) = new_log(LogConfig::default());
+        append(&log, transactional((1, 0), 0, &["a"])).unwrap();
+        let abort = || log.append_as_leader(&[marker((1, 0), true, 0)], LeaderAppend::coordinator(0, 0));
+        disk.set_capacity(disk.used_bytes() + room);
+        if abort().is_err() {
+            refusals += 1;
+            let index = disk.metadata(&Path::new(DIR).join("00000000000000000000.txnindex"));
+            assert_eq!((log.log_end_offset(), index.map_or(0, |index| index.size)), (1, 0), "{room} bytes");
+            disk.set_capacity(u64::MAX);
+            abort().unwrap();
+        }
+        assert_eq!(
+            (log.log_end_offset(), log.aborted_transactions(0, 2).unwrap().len()),
+            (2, 1),
+            "{room} bytes"
+        );
+    }
+    assert_eq!(refusals, 34 + 78, "the index entry and the marker each need room");
+}
+
+#[test]
 fn recovery_rebuilds_a_transaction_index_that_a_power_loss_has_torn() {
     let config = || LogConfig { index_interval_bytes: 0, ..LogConfig::default() };
     for written_bytes in 0..34 {
