@@ -62,6 +62,20 @@ impl Inbound {
         Self { pool, buffer: Vec::new(), start: 0, end: 0, frame_bytes_max }
     }
 
+    /// The same for a connection that has come from another thread with these [pending](Inbound::pending) bytes.
+    pub fn resume(pool: BufferPool, frame_bytes_max: usize, mut pending: Vec<u8>) -> Self {
+        let end = pending.len();
+        if end > 0 {
+            pending.resize(end.max(READ_BYTES_MIN), 0);
+        }
+        Self { pool, buffer: pending, start: 0, end, frame_bytes_max }
+    }
+
+    /// Returns the received bytes that belong to no handled frame.
+    pub fn pending(&self) -> &[u8] {
+        &self.buffer[self.start..self.end]
+    }
+
     /// Accepts frames of up to `frame_bytes_max` bytes from now on.
     pub fn allow_frames(&mut self, frame_bytes_max: usize) {
         self.frame_bytes_max = frame_bytes_max;

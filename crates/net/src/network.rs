@@ -1,15 +1,20 @@
 //! The seam to the network: listening and dialling, for real or in a simulation.
 
-use std::future::Future;
+use std::future::{Future, poll_fn};
 use std::io;
 use std::net::SocketAddr;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
 
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 use crate::resolver::{self, resolve};
 use crate::{Cutter, Stream};
+
+/// The next address of a host is tried as well if the earlier ones have been silent for so long (RFC 8305).
+const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(250);
 
 /// A future behind the seam.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
@@ -28,7 +33,7 @@ pub trait Network: Send + Sync {
     /// When the name is not known, or cannot be looked up.
     fn resolve<'a>(&'a self, host: &'a str, port: u16) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>>;
 
-    /// Opens a connection to a host by name or address, trying its addresses in turn.
+    /// Opens a connection to a host by name or address, trying its addresses in turn. A silent one does not hold up the next.
     ///
     /// # Errors
     /// Those of the last address tried, or of the look-up.
@@ -133,7 +138,7 @@ impl SocketBuffers {
 ///
 /// # Errors
 /// Those of the socket.
-pub fn limit_blocked_writes(socket: &TcpStream, limit: std::time::Duration) -> io::Result<()> {
+pub fn limit_blocked_writes(socket: &TcpStream, limit: Duration) -> io::Result<()> {
     klamm_system::limit_blocked_writes(rustix::fd::AsFd::as_fd(socket), limit)
 }
 
@@ -161,7 +166,7 @@ impl Network for TcpNetwork {
 
     fn dial<'a>(&'a self, host: &'a str, port: u16) -> BoxFuture<'a, io::Result<Stream>> {
         Box::pin(async move {
-            let socket = TcpStream::connect(resolve(host, port).await?.as_slice()).await?;
+            let socket = connect_to_any(resolve(host, port).await?).await?;
             socket.set_nodelay(true)?;
             Ok(Stream::Tcp(Arc::new(socket)))
         })
@@ -176,6 +181,31 @@ impl Network for TcpNetwork {
         let system = rustix::system::uname();
         let name = system.nodename().to_str().ok()?;
         (!name.is_empty() && name != UNNAMED).then(|| name.to_owned())
+    }
+}
+
+async fn connect_to_any(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
+    if let [only] = addresses[..] {
+        return TcpStream::connect(only).await;
+    }
+    let (mut addresses, mut attempts) = (addresses.into_iter(), Vec::new());
+    loop {
+        attempts.extend(addresses.next().map(|address| Box::pin(TcpStream::connect(address))));
+        let mut pause = pin!(tokio::time::sleep(NEXT_ADDRESS_AFTER));
+        let ended = poll_fn(|cx| {
+            for at in 0..attempts.len() {
+                if let Poll::Ready(outcome) = attempts[at].as_mut().poll(cx) {
+                    drop(attempts.remove(at));
+                    return Poll::Ready(Some(outcome));
+                }
+            }
+            if addresses.len() > 0 { pause.as_mut().poll(cx).map(|()| None) } else { Poll::Pending }
+        });
+        match ended.await {
+            Some(Err(_)) if !attempts.is_empty() || addresses.len() > 0 => {}
+            Some(outcome) => return outcome,
+            None => {}
+        }
     }
 }
 
@@ -214,8 +244,42 @@ mod tests {
                 }
             };
             cutter.unwrap().cut();
-            assert_eq!(std::future::poll_fn(|cx| client.poll_read(cx, &mut [0])).await.unwrap(), 0);
+            assert_eq!(poll_fn(|cx| client.poll_read(cx, &mut [0])).await.unwrap(), 0);
         }
+    }
+
+    #[tokio::test]
+    async fn a_silent_or_refusing_address_does_not_hide_the_next() {
+        let any = SocketAddr::from(([127, 0, 0, 1], 0));
+        let (full, open) =
+            (TcpNetwork.listen(any, 0).await.unwrap(), TcpNetwork.listen(any, 8).await.unwrap());
+        let closed = TcpSocket::new_v4().unwrap();
+        closed.bind(any).unwrap();
+        let [full, open, closed] =
+            [full.local_addr(), open.local_addr(), closed.local_addr()].map(Result::unwrap);
+        // Linux drops the attempts behind this one, which fills the backlog.
+        let _first = TcpStream::connect(full).await.unwrap();
+        assert_eq!(connect_to_any(vec![closed, full, open]).await.unwrap().peer_addr().unwrap(), open);
+        let refused = connect_to_any(vec![closed, closed]).await.unwrap_err();
+        assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
+    }
+
+    #[test]
+    fn a_connection_outlives_the_runtime_that_it_has_left() {
+        let runtime = || tokio::runtime::Builder::new_current_thread().enable_io().build().unwrap();
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let (first, second) = (runtime(), runtime());
+        let mut stream =
+            first.block_on(TcpNetwork.dial("127.0.0.1", listener.local_addr().unwrap().port())).unwrap();
+        let (mut peer, _) = listener.accept().unwrap();
+        io::Write::write_all(&mut peer, b"before").unwrap();
+        second.block_on(async { stream.move_to_this_thread() }).unwrap();
+        drop(first);
+        let mut read = [0; 8];
+        let count = second.block_on(poll_fn(|cx| stream.poll_read(cx, &mut read))).unwrap();
+        assert_eq!(&read[..count], b"before");
+        stream.cutter().unwrap().cut();
+        assert_eq!(io::Read::read(&mut peer, &mut read).unwrap(), 0);
     }
 
     #[test]

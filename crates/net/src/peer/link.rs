@@ -33,6 +33,14 @@ pub struct Link {
 }
 
 impl Link {
+    /// The same as [`Stream::move_to_this_thread`].
+    ///
+    /// # Errors
+    /// The connection is of no more use after one.
+    pub fn move_to_this_thread(&mut self) -> io::Result<()> {
+        self.stream.move_to_this_thread()
+    }
+
     /// Opens a connection, secures it and agrees on versions, all within `timeout`. `client_id` is how this
     /// side names itself.
     ///

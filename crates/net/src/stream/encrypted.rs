@@ -31,7 +31,7 @@ thread_local! {
 
 /// A TLS session over another stream.
 pub struct TlsStream {
-    transport: Stream,
+    pub(super) transport: Stream,
     session: Connection,
     /// Ciphertext that was received after the reader's buffer was full.
     unread: Vec<u8>,

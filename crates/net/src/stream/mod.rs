@@ -53,10 +53,36 @@ impl Cutter {
 }
 
 impl Stream {
-    /// Returns a cutter for a kernel socket. For TLS, take it before the handshake.
+    /// Returns the kernel socket under the stream, if it has one.
+    pub fn socket(&self) -> Option<&Arc<TcpStream>> {
+        match self {
+            Stream::Tcp(socket) => Some(socket),
+            Stream::Tls(stream) => stream.transport.socket(),
+            Stream::Other(_) => None,
+        }
+    }
+
+    /// Returns a cutter for a kernel socket. It works until [`Stream::move_to_this_thread`].
     pub fn cutter(&self) -> Option<Cutter> {
-        let Stream::Tcp(socket) = self else { return None };
-        Some(Cutter::of_socket(Arc::downgrade(socket)))
+        self.socket().map(|socket| Cutter::of_socket(Arc::downgrade(socket)))
+    }
+
+    /// Has the current thread's runtime watch the socket, in place of the one that has done so until now.
+    ///
+    /// # Errors
+    /// Those of the runtimes' pollers, or if the connection is being cut. It is closed then.
+    pub fn move_to_this_thread(&mut self) -> io::Result<()> {
+        if let Stream::Tls(stream) = self {
+            return stream.transport.move_to_this_thread();
+        }
+        *self = match std::mem::replace(self, Stream::Other(Box::new(tokio::io::empty()))) {
+            Stream::Tcp(socket) => {
+                let socket = Arc::into_inner(socket).ok_or(io::ErrorKind::ConnectionAborted)?;
+                Stream::Tcp(Arc::new(TcpStream::from_std(socket.into_std()?)?))
+            }
+            other => other,
+        };
+        Ok(())
     }
 
     /// Reads into `buffer`; 0 means that the peer will send no more.
