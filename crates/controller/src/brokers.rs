@@ -343,6 +343,11 @@ impl Controller {
         records.push(registration_change(broker, |change| change.log_dirs = online));
     }
 
+    /// Gives the heartbeats their time that have waited while the controller's thread did not run.
+    pub fn resume_sessions(&mut self, now_ms: i64) {
+        self.heartbeats.resume(now_ms);
+    }
+
     /// A broker whose session is over and that is not fenced yet. The driver fences it with
     /// [`Self::fence_overdue`].
     pub fn overdue_broker(&self, now_ms: i64) -> Option<i32> {
@@ -356,7 +361,7 @@ impl Controller {
     pub fn next_session_end_ms(&self) -> Option<i64> {
         let is_unfenced = |id: i32| self.image.cluster.broker(id).is_some_and(|broker| !broker.fenced);
         let unfenced = self.heartbeats.iter().filter(|&(id, _)| is_unfenced(id));
-        unfenced.map(|(_, session)| session.contact_ms + self.config.session_timeout_ms + 1).min()
+        unfenced.map(|(_, session)| session.end_ms(self.config.session_timeout_ms) + 1).min()
     }
 
     /// Fences a broker whose session has expired. It takes one broker at a time, so that the next
@@ -371,7 +376,7 @@ impl Controller {
 
     fn has_valid_session(&self, broker_id: i32, now_ms: i64) -> bool {
         let session = self.heartbeats.get(broker_id);
-        session.is_some_and(|session| now_ms <= session.contact_ms + self.config.session_timeout_ms)
+        session.is_some_and(|session| now_ms <= session.end_ms(self.config.session_timeout_ms))
     }
 
     /// Notes that the connection of a broker's heartbeats has ended. Until it speaks again, a new incarnation

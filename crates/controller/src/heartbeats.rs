@@ -10,6 +10,8 @@ pub(crate) struct Session {
     pub(crate) epoch: i64,
     /// Last contact, or when this controller took over, in milliseconds.
     pub(crate) contact_ms: i64,
+    /// When the controller last went on after a stall, in which it could hear of no broker.
+    pub(crate) resumed_ms: Option<i64>,
     /// Whether the broker is known to live: it spoke to this controller, and was neither fenced nor lost
     /// sight of since.
     pub(crate) is_alive: bool,
@@ -17,6 +19,17 @@ pub(crate) struct Session {
     pub(crate) metadata_offset: i64,
     /// The log's end when its controlled shutdown began.
     pub(crate) shutdown_offset: Option<i64>,
+}
+
+/// After a stall of the controller, a session lasts for at least this part of its time-out.
+const RESUMED_DIVISOR: i64 = 3;
+
+impl Session {
+    /// Returns the session's last millisecond.
+    pub(crate) fn end_ms(&self, timeout_ms: i64) -> i64 {
+        let resumed_end_ms = self.resumed_ms.map(|resumed_ms| resumed_ms + timeout_ms / RESUMED_DIVISOR);
+        (self.contact_ms + timeout_ms).max(resumed_end_ms.unwrap_or(i64::MIN))
+    }
 }
 
 /// The sessions of all registered brokers.
@@ -30,8 +43,24 @@ impl Heartbeats {
     /// more.
     pub(crate) fn begin(&mut self, broker_id: i32, epoch: i64, now_ms: i64, is_alive: bool) {
         let (metadata_offset, shutdown_offset) = (-1, None);
-        let session = Session { epoch, contact_ms: now_ms, is_alive, metadata_offset, shutdown_offset };
+        let session = Session {
+            epoch,
+            contact_ms: now_ms,
+            resumed_ms: None,
+            is_alive,
+            metadata_offset,
+            shutdown_offset,
+        };
         self.sessions.insert(broker_id, session);
+    }
+
+    /// Each silence of a broker is excused once, or a controller that is always late would never fence it.
+    pub(crate) fn resume(&mut self, now_ms: i64) {
+        for session in self.sessions.values_mut() {
+            if session.resumed_ms.is_none_or(|resumed_ms| resumed_ms <= session.contact_ms) {
+                session.resumed_ms = Some(now_ms);
+            }
+        }
     }
 
     pub(crate) fn end(&mut self, broker_id: i32) {
@@ -49,5 +78,22 @@ impl Heartbeats {
     /// The sessions by broker id.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (i32, &Session)> + '_ {
         self.sessions.iter().map(|(&id, session)| (id, session))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stall_of_the_controller_excuses_each_silence_once() {
+        let mut heartbeats = Heartbeats::default();
+        (1..=2).for_each(|id| heartbeats.begin(id, 0, 0, true));
+        let ends = |heartbeats: &Heartbeats| Vec::from_iter(heartbeats.iter().map(|(_, it)| it.end_ms(9000)));
+        heartbeats.resume(45_000);
+        assert_eq!(ends(&heartbeats), [48_000, 48_000]);
+        heartbeats.get_mut(1).unwrap().contact_ms = 45_001;
+        heartbeats.resume(90_000);
+        assert_eq!(ends(&heartbeats), [93_000, 48_000]);
     }
 }
