@@ -40,6 +40,10 @@ pub enum Place {
 pub trait Executors: Send + Sync {
     /// How many threads serve connections.
     fn workers(&self) -> usize;
+    /// Whether the load is so light that the first worker should serve all connections.
+    fn is_load_light(&self, _now: tokio::time::Instant) -> bool {
+        false
+    }
     /// Runs a task on a thread. A task of an executor that has stopped is dropped.
     fn spawn(&self, place: Place, task: TaskMaker);
     /// Runs the task of a request that would hold a worker's other connections up.
@@ -106,6 +110,11 @@ pub struct Environment {
 impl Environment {
     pub(crate) fn bounds(&self) -> Bounds {
         self.executors.bounds()
+    }
+
+    /// Returns the worker that should serve the connection, fetcher or partition with this number now.
+    pub(crate) fn worker_for(&self, number: usize, now: tokio::time::Instant) -> Place {
+        Place::Worker(if self.executors.is_load_light(now) { 0 } else { number % self.executors.workers() })
     }
 
     /// The host that others dial for a listener that is advertised. One that names no host is found under

@@ -29,6 +29,7 @@ mod stored_settings;
 mod tier;
 mod validation;
 mod version;
+mod worker_load;
 mod worker_threads;
 
 pub use balancer_status::BalancerStatus;

@@ -375,6 +375,18 @@ pub(crate) const GROWTH_SAMPLES_MAX: usize = 360;
 /// Brokers at which one knocks in each direction, fenced ones included.
 pub(crate) const KNOCKS_EACH_WAY_MAX: usize = 4;
 
+/// A timer that is so late shows that its thread has not run, and so has heard of no other node.
+pub(crate) const STALL_MS: i64 = 1000;
+
+/// After a stall of its own, a leader takes no follower out of an ISR for so long.
+pub(crate) const LAG_AFTER_STALL_MS: i64 = 2000;
+
+/// How often a node looks for names of other nodes that it has not looked up.
+pub(crate) const NAMES_LOOK_MS: u64 = 2000;
+
+/// How often it looks all of them up again.
+pub(crate) const NAMES_RENEWAL_MS: u64 = 30_000;
+
 /// For how long a broker counts as unreachable whose neighbours never knock, and so cannot prove the opposite.
 pub(crate) const UNREACHABLE_UNCONFIRMED_MS: i64 = 300_000;
 

@@ -21,6 +21,16 @@ pub(crate) fn of_topic(image: &MetadataImage, topic: &str, layers: &Layers) -> T
     TopicConfig::defaults(layers).with_valid_overrides(&stored(image, &ConfigResource::topic(topic))).0
 }
 
+/// Whether a topic is relayed. Each transaction asks this, so it reads no other setting.
+pub(crate) fn is_relayed(image: &MetadataImage, topic: &str) -> bool {
+    const NAME: &str = "klamm.replication.relay";
+    let text = image.configs.get(&ConfigResource::topic(topic), NAME);
+    matches!(
+        text.and_then(|text| table::find(Scope::Topic, NAME)?.parse(text).ok()),
+        Some(Value::Boolean(true))
+    )
+}
+
 /// Returns what is set for a group. A value that is not valid is logged.
 pub(crate) fn of_group(image: &MetadataImage, group_id: &str) -> Result<GroupConfig, InvalidValue> {
     // Every heartbeat and share fetch comes here, and most groups have no setting.

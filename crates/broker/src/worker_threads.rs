@@ -10,16 +10,18 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use klamm_net::BufferPool;
-use tokio::runtime::{Builder, Handle};
+use tokio::runtime::{Builder, Handle, LocalOptions};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
-use tokio::task::LocalSet;
+use tokio::time::Instant;
 
 use crate::environment::{Executors, Place, TaskMaker};
 use crate::limits::{BLOCKING_THREAD_IDLE_MS, BLOCKING_THREADS_MAX, FREE_BUFFER_BYTES_MAX, STOP_MS_MAX};
+use crate::worker_load::WorkerLoad;
 
 /// The threads. They end, and with them all tasks, when [`WorkerThreads::stop`] is called.
 pub struct WorkerThreads {
     workers: Vec<UnboundedSender<TaskMaker>>,
+    load: WorkerLoad,
     control: UnboundedSender<TaskMaker>,
     heavy: UnboundedSender<TaskMaker>,
     watch: UnboundedSender<TaskMaker>,
@@ -45,11 +47,11 @@ impl WorkerThreads {
         let (control, blocking) = start("klamm-control".into())?;
         let (heavy, _) = start("klamm-heavy".into())?;
         let (watch, watching) = start("klamm-watch".into())?;
-        let workers = (0..workers)
-            .map(|index| Ok(start(format!("klamm-worker-{index}"))?.0))
-            .collect::<io::Result<Vec<_>>>()?;
+        let (workers, runtimes): (_, Vec<_>) =
+            (0..workers).map(|index| start(format!("klamm-worker-{index}"))).collect::<io::Result<_>>()?;
         Ok(Self {
             workers,
+            load: WorkerLoad::new(runtimes.iter().map(Handle::metrics).collect()),
             control,
             heavy,
             watch,
@@ -74,6 +76,10 @@ impl WorkerThreads {
 impl Executors for WorkerThreads {
     fn workers(&self) -> usize {
         self.workers.len()
+    }
+
+    fn is_load_light(&self, now: Instant) -> bool {
+        self.load.is_light(now)
     }
 
     fn spawn(&self, place: Place, task: TaskMaker) {
@@ -112,18 +118,23 @@ fn start_thread(
     stopping: &tokio::sync::watch::Sender<bool>,
     threads: &mut Vec<JoinHandle<()>>,
 ) -> io::Result<(UnboundedSender<TaskMaker>, Handle)> {
-    let runtime = Builder::new_current_thread()
-        .enable_all()
-        .max_blocking_threads(BLOCKING_THREADS_MAX)
-        .thread_keep_alive(Duration::from_millis(BLOCKING_THREAD_IDLE_MS))
-        .thread_name("klamm-disk")
-        .build()?;
-    let handle = runtime.handle().clone();
     let (sender, mut tasks) = unbounded_channel::<TaskMaker>();
+    let (started, handle) = std::sync::mpsc::channel();
     let mut stopping = stopping.subscribe();
-    let thread = std::thread::Builder::new().name(name).spawn(move || {
-        let local = LocalSet::new();
-        local.block_on(&runtime, async move {
+    // A runtime for tasks that stay on their thread has to be built on it.
+    threads.push(std::thread::Builder::new().name(name).spawn(move || {
+        let runtime = Builder::new_current_thread()
+            .enable_all()
+            .max_blocking_threads(BLOCKING_THREADS_MAX)
+            .thread_keep_alive(Duration::from_millis(BLOCKING_THREAD_IDLE_MS))
+            .thread_name("klamm-disk")
+            .build_local(LocalOptions::default());
+        let runtime = match runtime {
+            Ok(runtime) => runtime,
+            Err(error) => return drop(started.send(Err(error))),
+        };
+        let _ = started.send(Ok(runtime.handle().clone()));
+        runtime.block_on(async move {
             let serve = async {
                 while let Some(task) = tasks.recv().await {
                     tokio::task::spawn_local(task());
@@ -134,9 +145,7 @@ fn start_thread(
                 _ = stopping.wait_for(|stopping| *stopping) => {}
             }
         });
-        drop(local);
         runtime.shutdown_timeout(Duration::from_millis(STOP_MS_MAX));
-    })?;
-    threads.push(thread);
-    Ok((sender, handle))
+    })?);
+    Ok((sender, handle.recv().map_err(io::Error::other)??))
 }

@@ -11,8 +11,11 @@ use std::sync::Arc;
 
 use klamm_log::disk::simulated::SimulatedDisk;
 use klamm_log::disk::{Access, Disk, Entry, File, Lock, Metadata, Space};
+use parking_lot::Mutex;
 
-use crate::plants::Plants;
+use crate::check::journal::Journals;
+use crate::journal::{self, is_journal};
+use crate::plants::{Forgery, Plants};
 use crate::process::Process;
 use crate::sickness::Health;
 use crate::trace::Trace;
@@ -31,6 +34,10 @@ pub(crate) struct ProcessDisk {
     pub(crate) trace: Trace,
     /// Bugs in the view.
     pub(crate) plants: Plants,
+    /// The entries that the process has written to its journals.
+    pub(crate) journals: Arc<Mutex<Journals>>,
+    /// The state of the bugs that change those entries.
+    pub(crate) forgery: Arc<Mutex<Forgery>>,
     /// Whose machine it is.
     pub(crate) node: usize,
     /// See [`Machine::is_crowded`](crate::machine::Machine::is_crowded).
@@ -48,6 +55,13 @@ impl std::fmt::Debug for ProcessDisk {
 }
 
 impl ProcessDisk {
+    fn check_cut(&self, path: &Path, size: u64) {
+        let checked = self.journals.lock().check_cut(path, size);
+        if let Err(fault) = checked {
+            self.trace.violation(format_args!("node {}: {fault}", self.node));
+        }
+    }
+
     fn run<T>(&self, what: &str, path: &Path, act: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
         if self.process.is_dead() {
             return Err(io::Error::other("the process is dead"));
@@ -103,6 +117,8 @@ impl Disk for ProcessDisk {
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         self.run("rename to", to, || {
+            self.check_cut(to, 0);
+            self.journals.lock().forget(from);
             if self.plants.swallows_rename(to) { Ok(()) } else { self.disk.rename(from, to) }
         })
     }
@@ -145,6 +161,19 @@ struct ProcessFile {
     path: PathBuf,
 }
 
+impl ProcessFile {
+    fn write_to_journal(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
+        let mut bytes: Vec<u8> = parts.iter().flat_map(|part| part.iter().copied()).collect();
+        self.view.plants.forge_entries(&mut self.view.forgery.lock(), &self.path, position, &mut bytes);
+        let entries = journal::entries(&bytes);
+        // The rest of a short write begins inside an entry, and must not replace what is known.
+        if !entries.is_empty() {
+            self.view.journals.lock().written(&self.path, entries);
+        }
+        self.file.write_vectored_at(&[IoSlice::new(&bytes)], position)
+    }
+}
+
 impl File for ProcessFile {
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
         let read = self.view.run("read", &self.path, || self.file.read_at(buffer, position))?;
@@ -169,6 +198,9 @@ impl File for ProcessFile {
             if self.view.plants.swallows_write(&self.path) {
                 return Ok(length);
             }
+            if is_journal(&self.path) {
+                return self.write_to_journal(parts, position);
+            }
             self.file.write_vectored_at(parts, position)
         })
     }
@@ -179,13 +211,18 @@ impl File for ProcessFile {
 
     fn set_size(&self, size: u64) -> io::Result<()> {
         self.view.run(&format!("cut to {size}"), &self.path, || {
+            self.view.check_cut(&self.path, size);
             if self.view.plants.swallows_truncation(&self.path) { Ok(()) } else { self.file.set_size(size) }
         })
     }
 
     fn sync_data(&self) -> io::Result<()> {
         self.view.run("sync", &self.path, || {
-            if self.view.plants.swallows_sync(&self.path) { Ok(()) } else { self.file.sync_data() }
+            if !self.view.plants.swallows_sync(&self.path) {
+                self.file.sync_data()?;
+            }
+            self.view.journals.lock().synced(&self.path);
+            Ok(())
         })
     }
 

@@ -16,6 +16,7 @@ mod cluster;
 mod disk;
 mod explore;
 mod focus;
+mod journal;
 mod machine;
 mod mirrors;
 mod names;

@@ -14,6 +14,7 @@ use klamm_log::disk::Disk;
 use klamm_log::disk::simulated::{self, SimulatedDisk};
 use klamm_log::remote::RemoteStore;
 use klamm_node::{Launch, Node};
+use tokio::time::Instant;
 
 use crate::clock::WallClock;
 use crate::disk::ProcessDisk;
@@ -154,6 +155,8 @@ impl Machine {
                 dice: self.dice.clone(),
                 disk_delay_ms_max,
                 bounds: self.bounds,
+                load_change_ms: *self.dice.pick(&[100, 5000, 5000, u64::MAX]),
+                started: Instant::now(),
                 sockets_take_descriptors: self.descriptors_max.is_some(),
                 health: self.health.clone(),
                 overload: self.overload.clone(),
@@ -170,6 +173,8 @@ impl Machine {
             trace: self.trace.clone(),
             plants,
             node: self.node,
+            journals: Arc::default(),
+            forgery: Arc::default(),
             is_crowded: self.is_crowded && self.descriptors_max.is_none(),
             must_have_descriptors: self.descriptors_max.is_some(),
             health: self.health.clone(),

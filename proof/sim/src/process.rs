@@ -236,6 +236,10 @@ pub(crate) struct OneThread {
     pub(crate) disk_delay_ms_max: Arc<AtomicU64>,
     /// The broker's bounds.
     pub(crate) bounds: Bounds,
+    /// The load seems to change between light and heavy at this interval, so that connections move between workers.
+    pub(crate) load_change_ms: u64,
+    /// When the process started.
+    pub(crate) started: Instant,
     /// Whether sockets and files share a limit.
     pub(crate) sockets_take_descriptors: bool,
     /// Whether the machine is sick.
@@ -247,6 +251,10 @@ pub(crate) struct OneThread {
 impl Executors for OneThread {
     fn workers(&self) -> usize {
         WORKERS
+    }
+
+    fn is_load_light(&self, now: Instant) -> bool {
+        (now.duration_since(self.started).as_millis() as u64 / self.load_change_ms).is_multiple_of(2)
     }
 
     fn spawn(&self, place: Place, task: TaskMaker) {

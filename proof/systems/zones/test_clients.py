@@ -5,10 +5,12 @@ import subprocess
 import unittest
 from contextlib import ExitStack
 
+from confluent_kafka import Consumer, TopicPartition
+
 from backup.records import read, write
 from harness.launcher import KLAMM, properties, run
 from harness.waiting import until
-from zones.cluster import BOOTSTRAP, Cluster
+from zones.cluster import BOOTSTRAP, Changes, Cluster
 
 TOPIC = "app-input"
 VALUES = [f"{number:03}-{os.urandom(20_000).hex()}" for number in range(200)]
@@ -96,3 +98,24 @@ class Readers(unittest.TestCase):
         counts = ["consume", "app-output", "--from-beginning", "--max-messages", len(VALUES), "-b", BOOTSTRAP]
         subprocess.run(list(map(str, self.zone.inside(KLAMM, *counts))), capture_output=True, timeout=120, check=True)
         self.assert_stayed()
+
+
+class LoneListener(Cluster):
+    """Only broker 2 has a listener on port 9095."""
+
+    def changes(self, zone):
+        ports = {"CLIENTS": 9092, "QUORUM": 9093, "NODES": 9094, "LONE": 9095}
+        listeners = ",".join(f"{name}://{zone.host}:{port}" for name, port in ports.items())
+        protocols = ",".join(f"{name}:PLAINTEXT" for name in ports)
+        return Changes({"listeners": listeners, "listener.security.protocol.map": protocols} if zone.id == 2 else {})
+
+
+class Listeners(unittest.TestCase):
+    def test_a_consumer_is_not_sent_to_a_follower_that_lacks_its_listener(self):
+        LoneListener(self.enterContext(ExitStack())).create("lone", (2,))
+        write(BOOTSTRAP, "lone", ["v"])
+        settings = {"group.id": "g", "client.rack": "zone-1", "enable.auto.commit": False}
+        consumer = Consumer({"bootstrap.servers": "10.0.0.2:9095"} | settings)
+        self.addCleanup(consumer.close)
+        consumer.assign([TopicPartition("lone", 0, 0)])
+        self.assertEqual(until(lambda: consumer.poll(1)).value(), b"v")

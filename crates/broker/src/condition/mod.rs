@@ -10,9 +10,9 @@ pub(crate) mod room;
 pub(crate) mod speed;
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
 
 use klamm_controller::Health;
 use klamm_log::disk::Space;
@@ -117,6 +117,11 @@ pub(crate) struct Condition {
     /// Notified again and again while the node hears nothing from any other broker.
     pub(crate) isolation: Notify,
     is_isolated: AtomicBool,
+    unreached_ms: AtomicI64,
+    /// When a thread of the node was last seen not to run, on the monotonic clock. It is 0 if none ever was.
+    stalled_at_ms: AtomicI64,
+    /// The paths at which the creation of a partition fails for lack of room or descriptors.
+    refused_partitions: Mutex<Vec<PathBuf>>,
 }
 
 impl Condition {
@@ -184,6 +189,33 @@ impl Condition {
     /// Returns whether a fetch, and whether a knock, has arrived since the last call.
     pub(crate) fn take_fetches(&self) -> (bool, bool) {
         (self.has_fetch.swap(false, Relaxed), self.has_knock.swap(false, Relaxed))
+    }
+
+    /// Returns for how long the other brokers have not reached this one, or 0 unless it counts as unreachable.
+    pub(crate) fn unreached_ms(&self) -> i64 {
+        self.unreached_ms.load(Relaxed)
+    }
+
+    pub(crate) fn set_unreached_ms(&self, unreached_ms: i64) {
+        self.unreached_ms.store(unreached_ms, Relaxed);
+    }
+
+    pub(crate) fn note_stall(&self, now_ms: i64) {
+        self.stalled_at_ms.fetch_max(now_ms, Relaxed);
+    }
+
+    /// Whether a thread of the node has hung, or the process was paused, after this time.
+    pub(crate) fn has_stalled_since(&self, since_ms: i64) -> bool {
+        self.stalled_at_ms.load(Relaxed) > since_ms.max(0)
+    }
+
+    /// Whether a partition waits to be created in this log directory.
+    pub(crate) fn refuses_partitions(&self, directory: &Path) -> bool {
+        self.refused_partitions.lock().iter().any(|path| path.starts_with(directory))
+    }
+
+    pub(crate) fn set_refused_partitions(&self, paths: Vec<PathBuf>) {
+        *self.refused_partitions.lock() = paths;
     }
 
     /// Whether no other broker has been heard for most of `klamm.cut.off.timeout.ms`.

@@ -4,26 +4,32 @@
 //! wake-up and their answers leave in one write. A request whose answer has to wait (a long poll, a join)
 //! keeps its place in the order of answers, but later requests are handled meanwhile; unless they must see
 //! its effect (a topic that is created).
+//!
+//! A connection that should move to another worker first answers the requests that it has begun, and begins no more.
 
 use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
 use std::ops::Range;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use klamm_net::{BufferPool, FrameError, Inbound, Outbound, Stream};
+use klamm_net::{FrameError, Inbound, Outbound, Stream};
+use tokio::sync::watch;
 use tokio::time::{Instant, Sleep};
 
 use crate::broker::Broker;
 use crate::connections::reset::Resetter;
+use crate::connections::seat::{Client, Seat};
 use crate::controller::dead_brokers;
+use crate::environment::Place;
 use crate::handlers::dispatch;
 use crate::limits::{AUTHENTICATION_MS_MAX, SHUTDOWN_GRACE_MS};
 use crate::response::{LaterResponse, Outcome, RequestError, Response};
 use crate::security::peer::{ListenerRole, Peer};
+use crate::worker_threads::worker_pool;
 
 /// The idle time of connections that may be idle for ever (`connections.max.idle.ms` below 0).
 const NEVER: Duration = Duration::from_secs(60 * 60 * 24 * 365);
@@ -57,23 +63,26 @@ pub(crate) enum Closed {
     Request(#[from] RequestError),
 }
 
-/// Serves a connection until it ends.
-pub(super) async fn serve(
-    broker: Arc<Broker>,
-    stream: Stream,
-    resetter: Resetter,
-    peer: Peer,
-    pool: BufferPool,
-) {
-    let hung_up = hang_up(broker.clone(), peer.role);
-    let mut connection = Connection::new(broker, stream, peer, pool);
-    let closed = {
-        tokio::pin!(hung_up);
+/// Serves a connection until it ends or moves to another worker.
+pub(super) async fn serve(broker: Arc<Broker>, client: Client) {
+    let Client { seat, peer, stream, unread, mut hang_ups } = client;
+    let (resetter, role) = (Resetter::of(&stream), peer.role);
+    let mut connection = Connection::new(broker.clone(), seat, stream, peer, unread);
+    let ended = {
+        let mut hung_up = pin!(hang_up(&broker, &mut hang_ups, role));
         poll_fn(|cx| match hung_up.as_mut().poll(cx) {
-            Poll::Ready(closed) => Poll::Ready(closed),
+            Poll::Ready(closed) => Poll::Ready(Err(closed)),
             Poll::Pending => connection.poll(cx),
         })
         .await
+    };
+    let closed = match ended {
+        Ok(place) => {
+            let Connection { seat, peer, stream, inbound, .. } = connection;
+            return Client { seat, peer, stream, unread: inbound.pending().to_vec(), hang_ups }
+                .move_to(broker, place);
+        }
+        Err(closed) => closed,
     };
     // Requests before the one that ends the connection are answered, as they are where they come one at a
     // time.
@@ -85,8 +94,7 @@ pub(super) async fn serve(
         connection.send_what_is_ready().await;
     }
     connection.report(&closed);
-    let (broker, connection_id) = (&connection.broker, connection.peer.connection_id);
-    broker.shared_partitions().disconnected(connection_id);
+    broker.shared_partitions().disconnected(connection.peer.connection_id);
     if matches!(closed, Closed::ByPeer | Closed::Io(_)) {
         connection.tell_of_lost_broker();
     }
@@ -99,8 +107,7 @@ pub(super) async fn serve(
 
 /// Waits until the node ends the connection. Clients are cut once when it loses its cluster: their requests wait
 /// for what will not come, and a lost connection makes every client look for leaders and coordinators again.
-async fn hang_up(broker: Arc<Broker>, role: ListenerRole) -> Closed {
-    let mut hang_ups = broker.hang_ups();
+async fn hang_up(broker: &Broker, hang_ups: &mut watch::Receiver<()>, role: ListenerRole) -> Closed {
     while !broker.is_stopping() && hang_ups.changed().await.is_ok() {
         if role == ListenerRole::Broker && !broker.is_stopping() {
             return Closed::CutOff;
@@ -113,6 +120,9 @@ struct Connection {
     broker: Arc<Broker>,
     peer: Arc<Peer>,
     stream: Stream,
+    seat: Seat,
+    /// The worker to which it is about to move.
+    moving_to: Option<Place>,
     inbound: Inbound,
     outbound: Outbound,
     /// Requests whose answers are not yet in `outbound`, oldest first.
@@ -142,7 +152,7 @@ enum Answer {
 }
 
 impl Connection {
-    fn new(broker: Arc<Broker>, stream: Stream, peer: Peer, pool: BufferPool) -> Self {
+    fn new(broker: Arc<Broker>, seat: Seat, stream: Stream, peer: Arc<Peer>, unread: Vec<u8>) -> Self {
         let (config, bounds) = (broker.config(), broker.environment().bounds());
         let idle_limit = u64::try_from(config.connections_max_idle_ms).map_or(NEVER, Duration::from_millis);
         let awaits_login = peer.session.awaits_login();
@@ -152,9 +162,11 @@ impl Connection {
         };
         let login_limit = awaits_login.then(|| idle_limit.min(Duration::from_millis(AUTHENTICATION_MS_MAX)));
         Self {
-            inbound: Inbound::new(pool, frame_bytes_max.max(0) as usize),
-            peer: Arc::new(peer),
+            inbound: Inbound::resume(worker_pool(), frame_bytes_max.max(0) as usize, unread),
+            peer,
             stream,
+            seat,
+            moving_to: None,
             outbound: Outbound::default(),
             unanswered: VecDeque::new(),
             idle: Box::pin(tokio::time::sleep(login_limit.unwrap_or(idle_limit))),
@@ -171,11 +183,14 @@ impl Connection {
         }
     }
 
-    /// Does all that can be done now. Ready when the connection has ended.
-    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Closed> {
-        match self.try_poll(cx) {
-            Ok(()) => self.poll_idle(cx),
-            Err(closed) => Poll::Ready(closed),
+    /// Does all that can be done now. Ready when the connection has ended, or can move to another worker.
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<Place, Closed>> {
+        self.try_poll(cx)?;
+        let is_done =
+            self.unanswered.is_empty() && self.outbound.pending_bytes() == 0 && !self.stream.has_unsent();
+        match self.moving_to.filter(|_| is_done && self.muted.is_none()) {
+            Some(place) => Poll::Ready(Ok(place)),
+            None => self.poll_idle(cx).map(Err),
         }
     }
 
@@ -218,6 +233,9 @@ impl Connection {
                 self.inbound.filled(count);
                 self.last_read = Instant::now();
                 self.last_active = self.last_read;
+                if self.login_deadline.is_none() {
+                    self.moving_to = self.seat.better_place(&self.broker, self.last_read);
+                }
                 Ok(Poll::Ready(()))
             }
         }
@@ -247,6 +265,7 @@ impl Connection {
 
     fn may_handle(&self) -> bool {
         !self.is_held
+            && self.moving_to.is_none()
             && self.muted.is_none()
             && self.peer.muted_until.lock().is_none()
             && self.unanswered.len() < self.requests_in_flight_max

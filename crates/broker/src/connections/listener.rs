@@ -8,17 +8,18 @@ use std::time::Duration;
 use klamm_net::{Accepted, Listener};
 use klamm_security::Principal;
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 use crate::broker::Broker;
 use crate::connection_count::{Refused, descriptors_of_clients};
 use crate::connections::reset::Resetter;
+use crate::connections::seat::{Client, Seat};
 use crate::connections::{connection, handshake};
 use crate::environment::{Environment, ExecutorStopped, Place};
 use crate::limits::ACCEPT_RETRY_MS;
 use crate::security::authentication::Session;
 use crate::security::connection_rates::Pacer;
 use crate::security::peer::{ListenerRole, Peer};
-use crate::worker_threads::worker_pool;
 
 /// A connection's place in the count, given back when dropped.
 pub(crate) struct ConnectionPermit {
@@ -38,8 +39,8 @@ impl Drop for ConnectionPermit {
     }
 }
 
-/// Accepts connections for ever. Each goes to the next worker in turn. Where `max.connections` holds for the
-/// listener, a connection beyond it waits until another ends.
+/// Accepts connections for ever. Where `max.connections` holds for the listener, a connection beyond it waits until
+/// another ends.
 pub(crate) async fn accept_all(
     broker: Arc<Broker>,
     mut listener: Box<dyn Listener>,
@@ -47,7 +48,7 @@ pub(crate) async fn accept_all(
     role: ListenerRole,
     is_limited: bool,
 ) {
-    let mut next_worker = 0;
+    let mut next_number = 0;
     let mut pacer = Pacer::new(&name, is_limited);
     loop {
         match listener.accept().await {
@@ -66,8 +67,8 @@ pub(crate) async fn accept_all(
                     broker.connections().place(|| connections_max(&broker)).await;
                 }
                 let admitted = admit(&broker, accepted.peer, is_limited);
-                hand_over(&broker, accepted, admitted, (&name, role), next_worker);
-                next_worker += 1;
+                hand_over(&broker, accepted, admitted, (&name, role), next_number);
+                next_number += 1;
             }
             Err(error) => {
                 tracing::warn!("listener {name} cannot accept a connection: {error}");
@@ -91,7 +92,7 @@ fn hand_over(
     accepted: Accepted,
     admitted: Result<(u64, ConnectionPermit), Refused>,
     (name, role): (&Arc<str>, ListenerRole),
-    worker: usize,
+    number: usize,
 ) {
     let address = accepted.peer;
     let (connection_id, permit) = match admitted {
@@ -122,16 +123,21 @@ fn hand_over(
     let cutter = accepted.cutter();
     note(broker, &peer, cutter.clone());
     let broker = broker.clone();
-    let place = if is_on_spare_thread { Place::Spare } else { Place::Worker(worker) };
+    let place = if is_on_spare_thread {
+        Place::Spare
+    } else {
+        broker.environment().worker_for(number, Instant::now())
+    };
     broker.clone().environment().spawn(place, move || async move {
-        let _permit = permit;
+        let seat = Seat { _permit: permit, number, place };
         let sizes = broker.socket_buffers();
         match accepted.attach(sizes) {
             Ok(stream) => {
                 note(&broker, &peer, stream.cutter().or(cutter));
-                let resetter = Resetter::of(&stream);
                 if let Some(stream) = handshake::secure(&broker, stream, &mut peer).await {
-                    connection::serve(broker, stream, resetter, peer, worker_pool()).await;
+                    let (peer, hang_ups) = (Arc::new(peer), broker.hang_ups());
+                    connection::serve(broker, Client { seat, peer, stream, unread: Vec::new(), hang_ups })
+                        .await;
                 }
             }
             Err(error) => tracing::warn!("cannot serve the connection from {address}: {error}"),

@@ -4,3 +4,4 @@ pub(crate) mod connection;
 mod handshake;
 pub(crate) mod listener;
 mod reset;
+mod seat;

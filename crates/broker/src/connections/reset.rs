@@ -14,9 +14,8 @@ use tokio::net::TcpStream;
 pub(super) struct Resetter(Weak<TcpStream>);
 
 impl Resetter {
-    /// For TLS, take it before the handshake.
     pub(super) fn of(stream: &Stream) -> Self {
-        Self(if let Stream::Tcp(socket) = stream { Arc::downgrade(socket) } else { Weak::new() })
+        Self(stream.socket().map(Arc::downgrade).unwrap_or_default())
     }
 
     /// Makes dropping the stream a reset. The drop has to follow without an await in between.

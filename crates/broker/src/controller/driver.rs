@@ -40,6 +40,7 @@ use super::snapshots::{SnapshotPolicy, WrittenSnapshot};
 use super::status::Status;
 use crate::environment::{Environment, ExecutorStopped, Place, Stopped};
 use crate::events::Events;
+use crate::limits::STALL_MS;
 
 /// How often snapshots, deletions and sessions are looked after.
 const TICK_MS: i64 = 500;
@@ -294,9 +295,13 @@ impl Driver {
 
     async fn tick(&mut self) -> Result<(), DriverError> {
         let now_ms = self.now_ms();
-        self.next_tick_ms = now_ms + TICK_MS;
+        let due_ms = std::mem::replace(&mut self.next_tick_ms, now_ms + TICK_MS);
         let outputs = self.parts.quorum.tick(now_ms);
         self.carry_out(outputs).await?;
+        let carried_out_ms = self.now_ms();
+        if let Some(controller) = self.controller.as_mut().filter(|_| carried_out_ms - due_ms >= STALL_MS) {
+            controller.resume_sessions(carried_out_ms);
+        }
         self.decide_what_is_due()?;
         self.joining.tick(now_ms, &self.parts.quorum, &self.outbound);
         self.known_commits.forget_silent(now_ms);

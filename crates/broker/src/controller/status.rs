@@ -37,6 +37,8 @@ pub(crate) struct ReplicaStatus {
     pub(crate) leader_id: i32,
     /// How many vote.
     pub(crate) voter_count: usize,
+    /// The hosts at which it would dial the other voters.
+    pub(crate) voter_hosts: Vec<String>,
     /// Where its log ends.
     pub(crate) end_offset: i64,
     /// Everything before it is committed, as far as it knows.
@@ -87,7 +89,7 @@ impl Status {
     pub(super) fn update(&self, quorum: &Quorum, leadership: Option<Leadership>, outbound: &Outbound) {
         let active = leadership.and_then(|leadership| active(quorum, leadership, outbound));
         set(&self.active, active);
-        set(&self.replica, replica(quorum));
+        set(&self.replica, replica(quorum, outbound));
         self.kraft_version.store(quorum.kraft_version(), Ordering::Relaxed);
     }
 }
@@ -118,12 +120,15 @@ fn active(quorum: &Quorum, leadership: Leadership, outbound: &Outbound) -> Optio
     Some(ActiveController { node_id, epoch, is_here, host, port })
 }
 
-fn replica(quorum: &Quorum) -> ReplicaStatus {
+fn replica(quorum: &Quorum, outbound: &Outbound) -> ReplicaStatus {
+    let voters = quorum.current_voters();
+    let others = voters.ids().filter(|id| *id != quorum.local().key.id);
     ReplicaStatus {
         role: role_name(quorum),
         epoch: quorum.epoch(),
         leader_id: quorum.leader_id().unwrap_or(-1),
-        voter_count: quorum.current_voters().len(),
+        voter_count: voters.len(),
+        voter_hosts: others.filter_map(|id| Some(outbound.address(id, voters)?.host)).collect(),
         end_offset: quorum.log().end_offset,
         high_watermark: quorum.high_watermark(),
         leader_high_watermark: quorum.leader_high_watermark(),

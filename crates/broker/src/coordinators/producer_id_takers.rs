@@ -9,7 +9,10 @@ use crate::limits::PRODUCER_ID_TAKERS_MAX;
 
 const HOUR_MS: i64 = 3_600_000;
 
-/// A user's name, and a client id without the number at its end: Java counts its producers there.
+/// A run of hexadecimal digits and dashes counts as random from this length on.
+const RANDOM_CHARS_MIN: usize = 8;
+
+/// A user's name, and the [`stem`] of a client id.
 type Name = (String, String);
 
 /// The clients that have taken producer ids here.
@@ -66,8 +69,7 @@ impl ProducerIdTakers {
         per_hour_max: i64,
         now_ms: i64,
     ) -> Result<(), TooManyIds> {
-        let name =
-            (user.to_owned(), client_id.trim_end_matches(|last: char| last.is_ascii_digit()).to_owned());
+        let name = (user.to_owned(), stem(client_id));
         let mut takers = self.0.lock();
         if takers.len() >= PRODUCER_ID_TAKERS_MAX && !takers.contains_key(&name) {
             let least = takers.iter().min_by_key(|(_, taken)| taken.at(now_ms).per_hour());
@@ -100,9 +102,29 @@ impl ProducerIdTakers {
     }
 }
 
+/// Returns the part of a client id that all producers of a program share. It has `*` in place of a UUID or a hash, and
+/// no number at its end, where Java counts its producers.
+fn stem(client_id: &str) -> String {
+    let may_be_random = |char: char| char.is_ascii_hexdigit() || char == '-';
+    let mut stem = String::new();
+    for piece in client_id.split_inclusive(|char| !may_be_random(char)) {
+        let run = piece.trim_end_matches(|char| !may_be_random(char));
+        let is_random = run.len() >= RANDOM_CHARS_MIN && run.contains(|char: char| char.is_ascii_digit());
+        stem.extend([if is_random { "*" } else { run }, &piece[run.len()..]]);
+    }
+    stem.trim_end_matches(|last: char| last.is_ascii_digit()).to_owned()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_random_parts_of_client_ids_do_not_count() {
+        let ids =
+            ["app-6fa459ea-ee8a-3ca4-894e-db77e160355e", "sink_0123abcd_x", "producer-12", "décade-feed"];
+        assert_eq!(ids.map(stem), ["app*", "sink_*_x", "producer-", "décade-feed"]);
+    }
 
     #[test]
     fn numbered_producers_share_a_limit_that_ends_with_the_hour() {

@@ -288,9 +288,14 @@ impl Fetch {
             }
             Reader::Consumer { .. } if !fetched.is_urgent() => {
                 let nearby = self.nearby.as_ref();
-                match nearby
-                    .and_then(|nearby| nearby.replica(self.broker.replicas(), partition, wanted.fetch_offset))
-                {
+                match nearby.and_then(|nearby| {
+                    nearby.replica(
+                        self.broker.replicas(),
+                        partition,
+                        wanted.fetch_offset,
+                        &self.peer.listener,
+                    )
+                }) {
                     Some(replica_id) => fetched.preferring(replica_id),
                     None => fetched,
                 }

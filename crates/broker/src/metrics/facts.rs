@@ -107,6 +107,8 @@ fn condition(metrics: &Metrics) -> Value {
         "certificates": Value::from_iter(certificates),
         "producer_ids": producer_ids(metrics),
         "relay_troubles": metrics.replicas().relay().map(|relay| relay.requests().troubles()).unwrap_or_default(),
+        "losses": Value::from_iter(metrics.replicas().log_dirs().losses().into_iter().take(CONDITION_ENTRIES_MAX)),
+        "uncleanable": uncleanable(metrics),
         "held_compactions": held_compactions(metrics),
     })
 }
@@ -118,6 +120,13 @@ fn producer_ids(metrics: &Metrics) -> Value {
     takers
         .map(|it| json!({ "user": it.user, "client_id": it.client_id, "per_hour": it.per_hour, "refused": it.refused }))
         .collect()
+}
+
+fn uncleanable(metrics: &Metrics) -> Value {
+    let hosted = metrics.replicas().hosted();
+    let compacted = hosted.partitions_of_topics(|it| it.log().config().compact);
+    let damaged = compacted.filter(|it| it.log().is_uncleanable()).take(CONDITION_ENTRIES_MAX);
+    damaged.map(|it| it.log().dir().to_string_lossy().into_owned()).collect()
 }
 
 /// Lists the followers for which compaction keeps the most offsets.

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
+use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -32,9 +33,12 @@ pub(crate) struct MetadataPublisher {
     dependents: Arc<dyn Dependents>,
     /// Whether the latest metadata had this incarnation of the broker.
     is_registered: bool,
-    /// The partitions that could not be created for lack of room or descriptors. Each image tries them again.
-    unopened: BTreeSet<TopicIdPartition>,
+    /// Each image tries these again.
+    unopened: Unopened,
 }
+
+/// The partitions that could not be created for lack of room or descriptors, each with the path that failed.
+type Unopened = BTreeMap<TopicIdPartition, PathBuf>;
 
 /// A partition that is to be here.
 struct Wanted {
@@ -82,14 +86,14 @@ fn everything(image: &MetadataImage) -> MetadataDelta {
 
 impl MetadataPublisher {
     pub(crate) fn new(replicas: Arc<Replicas>, dependents: Arc<dyn Dependents>) -> Self {
-        Self { replicas, dependents, is_registered: false, unopened: BTreeSet::new() }
+        Self { replicas, dependents, is_registered: false, unopened: Unopened::new() }
     }
 
     /// Applies one image. The order of the steps is what the module's head promises.
     async fn follow(&mut self, image: Arc<MetadataImage>, mut delta: MetadataDelta) {
         delta
             .changed_partitions
-            .extend(self.unopened.iter().filter(|id| image.topics.partition(**id).is_some()));
+            .extend(self.unopened.keys().filter(|id| image.topics.partition(**id).is_some()));
         let replicas = self.replicas.clone();
         let _following = replicas.hold_metadata().await;
         // Settings come first: a partition that is created or led below must start with the new
@@ -106,6 +110,7 @@ impl MetadataPublisher {
         let (renewed, deleted): (Vec<_>, Vec<_>) = deleted.into_iter().partition(is_renewed);
         self.remove_files(renewed).await;
         self.create_missing(&image, &delta.changed_partitions, &mut hosted).await;
+        self.replicas.node().condition().set_refused_partitions(self.unopened.values().cloned().collect());
         // Replicas in a failed directory are dropped before any of them can be given a leadership.
         offline_directories::leave_replicas(&self.replicas, &*self.dependents, &mut hosted);
         let coordinating = self.follow_leaders(&image, &delta.changed_partitions, &hosted);
@@ -458,25 +463,34 @@ pub(crate) fn set_strays_aside(replicas: &Replicas) {
 fn open_all(
     dirs: &LogDirs,
     wanted: Vec<Wanted>,
-    told: &BTreeSet<TopicIdPartition>,
+    told: &Unopened,
     now_ms: i64,
-) -> (Vec<(Wanted, Replica)>, BTreeSet<TopicIdPartition>) {
-    let (mut opened, mut unopened) = (Vec::with_capacity(wanted.len()), BTreeSet::new());
+) -> (Vec<(Wanted, Replica)>, Unopened) {
+    let (mut opened, mut unopened) = (Vec::with_capacity(wanted.len()), Unopened::new());
+    let mut attempts_left = dirs.directories().len();
     for wanted in wanted {
-        match open(dirs, &wanted, now_ms) {
+        let mut outcome = open(dirs, &wanted, now_ms);
+        // The attempt has found a directory broken, and another one may take the partition.
+        while matches!(&outcome, Err(CreateError::Storage(error)) if dirs.is_offline(&error.path))
+            && attempts_left > 0
+        {
+            attempts_left -= 1;
+            outcome = open(dirs, &wanted, now_ms);
+        }
+        match outcome {
             Ok(replica) => opened.push((wanted, replica)),
             // Told when the directory went offline.
             Err(CreateError::NoDirectory) => {
                 tracing::debug!("{}-{} has no usable directory", wanted.name, wanted.id.partition)
             }
             Err(CreateError::Storage(error)) if error.is_full() || error.is_shortage() => {
-                if !told.contains(&wanted.id) {
+                if !told.contains_key(&wanted.id) {
                     let (name, index) = (&wanted.name, wanted.id.partition);
                     tracing::error!(
                         "{name}-{index} cannot be opened, and is tried again each second: {error}"
                     );
                 }
-                unopened.insert(wanted.id);
+                unopened.insert(wanted.id, error.path);
             }
             Err(error) => {
                 tracing::error!("{}-{} cannot be opened: {error}", wanted.name, wanted.id.partition)

@@ -15,24 +15,15 @@ use crate::limits::{ANNOUNCED_HOLD_MS, HAND_OVER_CATCH_UP_MS_MAX, HAND_OVER_LOOK
 /// Waits until the in-sync followers have all acknowledged records, and returns those that still lack some after
 /// the time for that. Call it while the hand-over is held.
 pub(crate) async fn wait_for_followers(replicas: &Replicas) -> Vec<LaggingFollowers> {
-    let deadline = Instant::now() + Duration::from_millis(HAND_OVER_CATCH_UP_MS_MAX);
     hurry_relay(replicas);
-    let hosted = replicas.hosted().clone();
-    let mut behind: Vec<_> = hosted.partitions().collect();
-    loop {
-        let mut lagging = Vec::new();
-        behind.retain(|partition| {
-            let broker_ids = partition.lagging_followers();
-            let lags = !broker_ids.is_empty();
-            let (topic_id, partition_index) = (partition.topic_id(), partition.index());
-            lagging.extend(lags.then_some(LaggingFollowers { topic_id, partition_index, broker_ids }));
-            lags
-        });
-        if lagging.is_empty() || Instant::now() >= deadline {
-            return lagging;
-        }
-        sleep(Duration::from_millis(HAND_OVER_LOOK_MS)).await;
-    }
+    let mut behind = replicas.hosted().partitions().cloned().collect();
+    keep_lagging(&mut behind).await;
+    let lagging = behind.iter().map(|partition| LaggingFollowers {
+        topic_id: partition.topic_id(),
+        partition_index: partition.index(),
+        broker_ids: partition.lagging_followers(),
+    });
+    lagging.filter(|lagging| !lagging.broker_ids.is_empty()).collect()
 }
 
 /// Gives the followers their time, and then takes those out of the ISR that still lack acknowledged records, so that

@@ -4,14 +4,18 @@
 //! the answers to consumers too. Producers that wait for each acknowledgement would be slowed down by the beat,
 //! so it is kept only while requests come as fast as they did without it (docs/decisions/028-gathered-answers.md).
 
+use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::task::{Context, Waker};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use tokio::time::{Instant, Sleep, sleep_until};
 
 /// The time between two beats, and so the longest time for which an answer is held.
 const BEAT_MS: u64 = 4;
+/// The journal is synced so long after a beat, when the answers of the other leaders have arrived.
+const FLUSH_AFTER_BEAT_MS: u64 = 2;
 /// The time over which requests are counted.
 const WINDOW_MS: u64 = 200;
 /// After this time the rate without the beat is measured again.
@@ -27,16 +31,21 @@ const CHANCE_REQUESTS: u64 = 6;
 
 /// Decides for a node whether answers to followers wait for the next beat.
 pub(crate) struct Gathering {
+    /// The first beat. All nodes whose wall clocks agree have their beats at the same time.
     origin: Instant,
     produce_requests: AtomicU64,
     pace: Mutex<Pace>,
+    /// Timers for the next two beats, which wake nobody. A worker's runtime makes a system call for each timer that is
+    /// earlier than all that it has, so each beat would cost one without them.
+    timers_ahead: Mutex<[Option<Pin<Box<Sleep>>>; 2]>,
 }
 
 impl Gathering {
     /// The node is busy from `busy_per_second` produce requests on.
-    pub(crate) fn new(busy_per_second: u64) -> Self {
+    pub(crate) fn new(busy_per_second: u64, wall_clock_ms: i64) -> Self {
+        let origin = Instant::now() + Duration::from_millis(BEAT_MS - wall_clock_ms.unsigned_abs() % BEAT_MS);
         let pace = Mutex::new(Pace { busy_per_second, ..Pace::default() });
-        Self { origin: Instant::now(), produce_requests: AtomicU64::new(0), pace }
+        Self { origin, produce_requests: AtomicU64::new(0), pace, timers_ahead: Mutex::default() }
     }
 
     pub(crate) fn count_produce_request(&self) {
@@ -45,11 +54,32 @@ impl Gathering {
 
     /// Returns the next beat, if answers wait for it.
     pub(crate) fn next_beat(&self) -> Option<Instant> {
+        let number = self.gathering_ms()? / BEAT_MS + 1;
+        let [beat, after] =
+            [number, number + 1].map(|number| self.origin + Duration::from_millis(number * BEAT_MS));
+        let timer = &mut self.timers_ahead.lock()[(number % 2) as usize];
+        if timer.as_ref().is_none_or(|timer| timer.deadline() != after) {
+            let _ = timer
+                .insert(Box::pin(sleep_until(after)))
+                .as_mut()
+                .poll(&mut Context::from_waker(Waker::noop()));
+        }
+        Some(beat)
+    }
+
+    /// Returns the time of the next sync of a journal, if flushes wait for the beat too. One sync then covers the
+    /// records that this node has taken as a leader and as a follower.
+    pub(crate) fn next_flush(&self) -> Option<Instant> {
+        let number = (self.gathering_ms()? + BEAT_MS - FLUSH_AFTER_BEAT_MS) / BEAT_MS;
+        Some(self.origin + Duration::from_millis(number * BEAT_MS + FLUSH_AFTER_BEAT_MS))
+    }
+
+    /// Returns the time since the first beat, if the node gathers now.
+    fn gathering_ms(&self) -> Option<u64> {
         let mut pace = self.pace.lock();
         // Read under the lock, so that neither goes back for the next caller.
         let ms = self.origin.elapsed().as_millis() as u64;
-        let gathers = pace.gathers(Count { ms, requests: self.produce_requests.load(Relaxed) });
-        gathers.then(|| self.origin + Duration::from_millis((ms / BEAT_MS + 1) * BEAT_MS))
+        pace.gathers(Count { ms, requests: self.produce_requests.load(Relaxed) }).then_some(ms)
     }
 }
 

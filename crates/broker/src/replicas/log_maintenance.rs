@@ -3,6 +3,7 @@
 //!
 //! All of it waits on the disk, and so runs on helper threads, one piece of work at a time.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -14,8 +15,11 @@ use crate::replicas::Replicas;
 use crate::replicas::partition::Partition;
 use crate::replicas::replication::key_of;
 
-/// How often files whose deletion is due are looked for, and segments that are due for a flush by time.
+/// How often files whose deletion is due are looked for.
 const SWEEP_MS: i64 = 1000;
+
+/// The bounds of the time between two looks for logs that are due for a flush by time.
+const FLUSH_PERIOD_MS: RangeInclusive<i64> = 10..=1000;
 
 /// How often the logs that were not written since the last time give up the bytes that they keep in memory.
 const IDLE_TAILS_MS: i64 = 5000;
@@ -82,6 +86,12 @@ const TASKS: &[PeriodicTask] = &[
         work: delete_files,
     },
     PeriodicTask {
+        name: "flush by time",
+        interval_ms: flush_period_ms,
+        first_delay_ms: flush_period_ms,
+        work: flush_by_time,
+    },
+    PeriodicTask {
         name: "sync of new folders",
         interval_ms: |_| SWEEP_MS,
         first_delay_ms: |_| SWEEP_MS,
@@ -107,18 +117,24 @@ pub(crate) fn start(replicas: &Arc<Replicas>, metadata_dirs: Option<Arc<LogDirs>
         let context = MaintenanceContext { replicas: replicas.clone(), metadata_dirs: metadata_dirs.clone() };
         replicas.node().environment().spawn(Place::Control, move || run(context, task));
     }
-    let context = MaintenanceContext { replicas: replicas.clone(), metadata_dirs: None };
-    replicas.node().environment().spawn(Place::Control, move || store_followers_log_starts(context));
+    let storing = replicas.clone();
+    replicas.node().environment().spawn(Place::Control, move || store_followers_log_starts(storing));
 }
 
 /// Writes the log starts down as soon as a follower has moved one, so that deleted records stay deleted if it leads
 /// after a crash.
-async fn store_followers_log_starts(context: MaintenanceContext) {
-    let replicas = context.replicas.clone();
+async fn store_followers_log_starts(replicas: Arc<Replicas>) {
     loop {
         replicas.log_start_moved.notified().await;
-        let context = context.clone();
-        if replicas.node().environment().blocking(move || checkpoint_offsets(&context)).await.is_err() {
+        let storing = replicas.clone();
+        let store = move || {
+            let logs: Vec<_> =
+                storing.hosted().partitions().map(|partition| partition.log().clone()).collect();
+            if let Err(error) = storing.log_dirs().checkpoint_starts_of(&logs) {
+                storing.note_storage_error(&error);
+            }
+        };
+        if replicas.node().environment().blocking(store).await.is_err() {
             return;
         }
         tokio::time::sleep(Duration::from_millis(LOG_STARTS_PAUSE_MS)).await;
@@ -302,7 +318,19 @@ fn delete_files(MaintenanceContext { replicas, .. }: &MaintenanceContext) {
     if let Err(error) = replicas.log_dirs().remove_deleted(now_ms) {
         replicas.note_storage_error(&error);
     }
+}
+
+fn flush_period_ms(replicas: &Replicas) -> i64 {
+    replicas
+        .node()
+        .config()
+        .log_flush_scheduler_interval_ms
+        .clamp(*FLUSH_PERIOD_MS.start(), *FLUSH_PERIOD_MS.end())
+}
+
+fn flush_by_time(MaintenanceContext { replicas, .. }: &MaintenanceContext) {
+    let (now_ms, period_ms) = (replicas.node().environment().clock.monotonic_ms(), flush_period_ms(replicas));
     for partition in replicas.hosted().partitions_of_topics(Partition::flushes_by_time) {
-        partition.flush_if_due(replicas.node().environment().clock.monotonic_ms());
+        partition.flush_if_due(now_ms, period_ms);
     }
 }

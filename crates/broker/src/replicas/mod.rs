@@ -51,7 +51,7 @@ pub(crate) struct Replicas {
     flush_queues: Arc<partition::FlushQueues>,
     fetch_sessions: Mutex<FetchSessions>,
     parking: Parking,
-    gathering: Gathering,
+    gathering: Arc<Gathering>,
     moves: Moves,
     directory_assignments: DirectoryAssignments,
     isr_changes: IsrChanges,
@@ -100,7 +100,8 @@ impl Replicas {
         let config = node.config();
         let sessions_max = config.max_incremental_fetch_session_cache_slots.max(0) as usize;
         let cleaner_ran_ms = node.environment().clock.monotonic_ms().into();
-        let gathering = Gathering::new(node.environment().bounds().busy_requests_per_second);
+        let busy_per_second = node.environment().bounds().busy_requests_per_second;
+        let gathering = Arc::new(Gathering::new(busy_per_second, node.environment().clock.now_ms()));
         let relay =
             store.filter(|_| node.rack().is_some()).map(|store| Arc::new(Relay::new(node.clone(), store)));
         Self {
@@ -110,7 +111,7 @@ impl Replicas {
             hosted: ArcSwap::default(),
             following: tokio::sync::Mutex::default(),
             log_dirs,
-            flush_queues: Arc::default(),
+            flush_queues: Arc::new(partition::FlushQueues::new(gathering.clone())),
             fetch_sessions: Mutex::new(FetchSessions::new(sessions_max)),
             parking: Parking::default(),
             gathering,

@@ -155,6 +155,11 @@ pub(crate) fn open(
         now_ms,
     };
     load_partitions(&dirs, &loading)?;
+    // Loading can take directories offline too.
+    let errors: Option<Vec<_>> = dirs.directories().iter().map(|directory| directory.error()).collect();
+    if let Some(error) = metadata_dir.error().or_else(|| errors?.pop()) {
+        return Err(error.into());
+    }
     progress.end_loading();
     let metadata_log = Arc::new(metadata_log);
     Ok(Storage { dirs, metadata_dirs, metadata_dir, cluster_id, metadata_log, metadata })
@@ -385,6 +390,12 @@ fn load_partitions(dirs: &LogDirs, loading: &Loading<'_>) -> Result<(), StorageE
     let LoadReport { recovered, failed, .. } = dirs.load(loading)?;
     for (partition, report) in recovered {
         tracing::warn!("{partition} was recovered: {report}");
+    }
+    for loss in dirs.losses() {
+        tracing::error!(
+            "{loss}, although flush.messages is 1; unless this replica was still catching up, a journal is missing, or \
+             the disk has lost synced writes"
+        );
     }
     for (partition, error) in failed {
         tracing::error!("{partition} cannot be used: {error}");

@@ -10,6 +10,7 @@ const ORDER: &[&str] = &[
     "log_level",
     "version",
     "environment",
+    "worker_load",
     "worker_threads",
     "internal_topics",
     "connection_count",

@@ -22,6 +22,7 @@
 mod commits;
 mod compacted;
 mod groups;
+pub(crate) mod journal;
 mod leaders;
 mod nodes;
 mod owners;

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use super::{Plant, Plants};
+use crate::journal::is_journal;
 
 /// Bytes of an entry of an offset index: relative offset and position.
 const INDEX_ENTRY_BYTES: usize = 8;
@@ -41,10 +42,6 @@ impl Plants {
             bytes.chunks_exact_mut(INDEX_ENTRY_BYTES).for_each(offset_less_one);
         }
     }
-}
-
-fn is_journal(path: &Path) -> bool {
-    path.file_name().and_then(|name| name.to_str()).is_some_and(|name| name.starts_with(".klamm-journal"))
 }
 
 fn offset_less_one(entry: &mut [u8]) {

@@ -1,17 +1,48 @@
-//! A bug of the journal. It rewrites its files before a node starts, as a journal with the bug would have left them.
+//! Bugs of the journal. They rewrite its entries or its files, as a journal with the bug would have left them.
 
-use std::ops::Range;
-use std::path::Path;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 
 use klamm_log::disk::simulated::SimulatedDisk;
 
 use super::{Plant, Plants};
 use crate::check::read_file;
+use crate::journal::{self, FOLDER_AT, GENERATION, Kind, TOPIC_ID_BYTES};
 
-/// The generation in a file's first entry, by `crates/log/src/journal/entry.rs`. The checksum and the length come first.
-const GENERATION: Range<usize> = 8..16;
+/// What a process needs to change the entries that it writes.
+#[derive(Debug, Default)]
+pub(crate) struct Forgery {
+    /// By file and position: the checksum of the entry that ends there.
+    checksums: BTreeMap<(PathBuf, u64), u32>,
+    /// By folder: the topic id of its first entry.
+    first_ids: BTreeMap<String, Vec<u8>>,
+}
 
 impl Plants {
+    /// Changes the entries of a write to the journal, and keeps their chain of checksums valid.
+    pub(crate) fn forge_entries(&self, forgery: &mut Forgery, file: &Path, position: u64, bytes: &mut [u8]) {
+        if !self.is(Plant::JournalVoidLost) && !self.is(Plant::JournalOldTopicId) {
+            return;
+        }
+        let mut checksum = forgery.checksums.get(&(file.to_owned(), position)).copied().unwrap_or(0);
+        for entry in journal::entries(bytes) {
+            let end = position + entry.place.end as u64;
+            let own = &mut bytes[entry.place];
+            match entry.kind {
+                // It then voids a folder that does not exist.
+                Kind::Void if self.is(Plant::JournalVoidLost) => own[FOLDER_AT] = b'?',
+                Kind::Records { .. } if self.is(Plant::JournalOldTopicId) => {
+                    let id = &mut own[FOLDER_AT + entry.folder.len()..][..TOPIC_ID_BYTES];
+                    let first = forgery.first_ids.entry(entry.folder).or_insert_with(|| id.to_vec());
+                    id.copy_from_slice(first);
+                }
+                _ => {}
+            }
+            checksum = journal::seal(own, checksum);
+            forgery.checksums.insert((file.to_owned(), end), checksum);
+        }
+    }
+
     /// Empties the older of the journal's two files.
     pub(super) fn rewrite_journal(&self, disk: &SimulatedDisk, directory: &Path) {
         if !self.is(Plant::JournalReusedEarly) {

@@ -26,6 +26,7 @@ use klamm_protocol::Uuid;
 use parking_lot::Mutex;
 
 use crate::random::Dice;
+pub(crate) use journal::Forgery;
 pub use table::{ALL, Description, Plant};
 
 /// Assignments by group and generation.

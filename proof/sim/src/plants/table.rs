@@ -50,6 +50,10 @@ plants! {
         "the sync of the journal does nothing";
     JournalReusedEarly, "journal-reused-early", Records, One, Power,
         "a file of the journal is used again before its logs are synced";
+    JournalVoidLost, "journal-void-lost", Records, Three, Failover,
+        "the journal keeps its entries for records that are truncated or compacted";
+    JournalOldTopicId, "journal-old-topic-id", Records, One, Power,
+        "the journal gives the records of a topic that is made again the id of the earlier one";
     LostName, "lost-name", Records, One, Power,
         "a new segment is flushed and its folder is not";
     FlushIgnored, "flush-ignored", Records, One, Power,

@@ -121,6 +121,7 @@ impl Run {
         pulse.delete_below(DELETED_BELOW);
         self.cluster.until(began + SECOND_FAULT).await?;
         self.check_deletion(trial)?;
+        let early_seconds = pulse.served_seconds(began_ms, trial.usual_wait_seconds());
         match trial.second {
             Some(SecondFault::Stopped(node)) => self.cluster.stop(node, Some(DOWN_MS)),
             Some(SecondFault::Killed(node)) => {
@@ -138,7 +139,14 @@ impl Run {
         // The deleted records were acknowledged long before.
         let lost = pulse.finish(began_ms - 1000).await?;
         let elections = leader_epochs(&after) - leader_epochs(&before);
-        Ok(Score { served_seconds, copies, elections, quorum_epoch: after.provenance.last_epoch, lost })
+        Ok(Score {
+            served_seconds,
+            early_seconds,
+            copies,
+            elections,
+            quorum_epoch: after.provenance.last_epoch,
+            lost,
+        })
     }
 
     async fn strike(&mut self, trial: &Trial) -> Result<(), String> {

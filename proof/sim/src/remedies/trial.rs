@@ -44,6 +44,8 @@ pub(super) struct Trial {
     /// Whether the sickness ends before any session does.
     pub(super) is_brief: bool,
     pub(super) second: Option<SecondFault>,
+    /// Whether the brokers are the voters too.
+    is_combined: bool,
 }
 
 /// How a run went.
@@ -51,6 +53,8 @@ pub(super) struct Trial {
 pub(super) struct Score {
     /// The seconds in which partitions took writes with `acks=all`.
     pub(super) served_seconds: usize,
+    /// Those of them that came before the time of the second fault.
+    pub(super) early_seconds: usize,
     /// The smallest ISR at the end of the fault.
     pub(super) copies: usize,
     /// By how much the leader epochs have risen.
@@ -64,6 +68,7 @@ impl Trial {
     /// Three foci choose a lone fault that the even mix rarely gives.
     pub(super) fn draw(seed: u64, shape: Shape, focus: Focus) -> Self {
         let dice = Dice::new(seed, "trial");
+        let is_combined = shape != Shape::Separate;
         let lone = match focus {
             Focus::Stranded => Some(Fault::Sick(Sickness::OneWay)),
             Focus::Sick => Some(Fault::Sick(Sickness::Full)),
@@ -72,7 +77,7 @@ impl Trial {
         };
         if let Some(fault) = lone {
             let victims = vec![*dice.pick(&shape.brokers())];
-            return Self { fault, victims, is_shared: false, is_brief: false, second: None };
+            return Self { fault, victims, is_shared: false, is_brief: false, second: None, is_combined };
         }
         let sick = Fault::Sick(*dice.pick(&Sickness::ALL));
         let other =
@@ -87,7 +92,7 @@ impl Trial {
         let second = next.and_then(|node| {
             *dice.pick(&[None, Some(SecondFault::Stopped(node)), Some(SecondFault::Killed(node))])
         });
-        Self { fault, victims, is_shared: next.is_none(), is_brief: dice.percent(35), second }
+        Self { fault, victims, is_shared: next.is_none(), is_brief: dice.percent(35), second, is_combined }
     }
 
     /// Returns the setting that turns the remedy for the fault off.
@@ -126,6 +131,15 @@ impl Trial {
         let more_rounds =
             if needs_slow_votes { (with.quorum_epoch - without.quorum_epoch).max(0) } else { 0 };
         let allowed_seconds = HAND_OVER_SECONDS + more_rounds as usize * ELECTION_ROUND_SECONDS;
+        // A voter that is not reached and one that has ended leave no controller, so no leader changes after that.
+        // A leader that has become the only copy by then serves on, and one that has kept its followers cannot. The
+        // writes are then paid for with copies, so only those before count.
+        let has_no_quorum =
+            self.is_combined && sickness == Some(Sickness::OneWay) && self.second.is_some() && !self.is_brief;
+        let served = |score: Score| match has_no_quorum && without.copies < with.copies {
+            true => score.early_seconds,
+            false => score.served_seconds,
+        };
         let faults = [
             (
                 is_lone_disk
@@ -134,7 +148,7 @@ impl Trial {
             ),
             (with.lost.safe + without.lost.safe > 0, "records with acks=all are lost"),
             (
-                with.served_seconds + allowed_seconds * (PARTITIONS as usize) < without.served_seconds,
+                served(with) + allowed_seconds * (PARTITIONS as usize) < served(without),
                 "the remedy costs writes",
             ),
             (with.copies < without.copies, "the remedy costs copies"),

@@ -21,8 +21,8 @@ const READ_TIME_MAX: Duration = Duration::from_secs(8);
 
 /// Makes topics until the workload stops.
 pub(super) async fn run(workload: Workload) {
-    // One node is not down while its topics are deleted.
-    if workload.shape == Shape::One {
+    // One node is not down while its topics are deleted, but its journal has entries of several of them.
+    if workload.shape == Shape::One && !workload.layout.is_durable {
         return;
     }
     let Some(admin) = Admin::open(&workload) else { return };
@@ -40,7 +40,8 @@ pub(super) async fn run(workload: Workload) {
 /// One topic, from its making to its deletion. Returns whether both are certain.
 async fn live(workload: &Workload, admin: &Admin, topic: &str, life: u32) -> bool {
     let configs = workload.tiered_topic().into_iter().chain(workload.relayed_topic()).collect();
-    let new = NewTopic { partitions: Some(1), configs, ..NewTopic::new(topic) };
+    let partitions = if has_companion(workload) { 2 } else { 1 };
+    let new = NewTopic { partitions: Some(partitions), configs, ..NewTopic::new(topic) };
     let created = admin.client().create_topics(&[new], false).await;
     let id = created.ok().and_then(|outcomes| outcomes.into_iter().next()?.1.ok()).map(|created| created.id);
     workload.trace.note(format_args!("{topic} is made for the time {life}: {}", id.is_some()));
@@ -59,6 +60,11 @@ async fn live(workload: &Workload, admin: &Admin, topic: &str, life: u32) -> boo
     deleted.is_ok_and(|outcomes| outcomes.into_iter().all(|(_, outcome)| outcome.is_ok()))
 }
 
+/// Whether each record is also sent to a second partition. A log that is flushed alone does not use the journal.
+fn has_companion(workload: &Workload) -> bool {
+    workload.shape == Shape::One
+}
+
 /// Writes some records; those that were acknowledged.
 async fn write(workload: &Workload, topic: &str, id: Uuid, life: u32) -> BTreeSet<String> {
     let name = workload.name("remaker");
@@ -75,6 +81,11 @@ async fn write(workload: &Workload, topic: &str, id: Uuid, life: u32) -> BTreeSe
         let timestamp_ms = START_MS + workload.trace.now_ms() as i64;
         let record = ProducerRecord::new(topic).partition(0).value(&value).timestamp_ms(timestamp_ms);
         let was_current = is_current().await;
+        if has_companion(workload) {
+            let companion = ProducerRecord::new(topic).partition(1).value(&value).timestamp_ms(timestamp_ms);
+            // Nobody reads it, so its outcome does not matter.
+            drop(producer.send(companion).await);
+        }
         let Ok(delivery) = producer.send(record).await else { break };
         if delivery.await.is_ok() && was_current && is_current().await {
             acknowledged.insert(value);

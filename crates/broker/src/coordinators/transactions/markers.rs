@@ -13,7 +13,6 @@ use klamm_coordinator::{
     WrittenMarkers,
 };
 use klamm_metadata::MetadataImage;
-use klamm_metadata::configs::ConfigResource;
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::WriteTxnMarkersRequest;
 use klamm_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
@@ -27,6 +26,7 @@ use crate::coordinators::driver::moment;
 use crate::environment::Place;
 use crate::internal_topics::TRANSACTION_STATE;
 use crate::replicas::partition::Partition;
+use crate::stored_settings;
 
 /// How long to wait before a shard that still loads is asked again.
 const LOADING_PAUSE: Duration = Duration::from_millis(50);
@@ -156,8 +156,10 @@ impl Shipments {
                     None => written.push((topic.clone(), *index)),
                     Some(state) if state.leader < 0 => {}
                     Some(state) => {
-                        let destination =
-                            Destination { leader_id: state.leader, is_relayed: is_relayed(image, topic) };
+                        let destination = Destination {
+                            leader_id: state.leader,
+                            is_relayed: stored_settings::is_relayed(image, topic),
+                        };
                         let topics = by_leader.entry(destination).or_default();
                         topics.entry(topic.clone()).or_default().push(*index);
                     }
@@ -176,11 +178,6 @@ impl Shipments {
         }
         shipments
     }
-}
-
-fn is_relayed(image: &MetadataImage, topic: &str) -> bool {
-    let setting = image.configs.get(&ConfigResource::topic(topic), "klamm.replication.relay");
-    setting.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
 }
 
 fn marker(markers: &TransactionMarkers, topics: BTreeMap<Box<str>, Vec<i32>>) -> WritableTxnMarker<'static> {

@@ -4,10 +4,11 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
-use klamm_log::{Log, StorageError};
+use klamm_log::{Journal, Log, StorageError};
+use tokio::time::Instant;
 
 use super::Partition;
-use crate::environment::Place;
+use super::flush_queues::Asker;
 
 /// No flush is under way.
 const IDLE: u8 = 0;
@@ -60,53 +61,66 @@ impl Partition {
         self.settings.load().log.flush_ms != i64::MAX
     }
 
-    /// Starts a flush when something has been unflushed for `flush.ms`. Called now and then.
-    pub(crate) fn flush_if_due(self: &Arc<Self>, now_ms: i64) {
+    /// Starts a flush if something would have been unflushed for more than `flush.ms` at the next call, which comes
+    /// after `period_ms`.
+    pub(crate) fn flush_if_due(self: &Arc<Self>, now_ms: i64, period_ms: i64) {
         let log = self.log.load();
         let flush_ms = log.config().flush_ms;
         if flush_ms == i64::MAX || log.unflushed_records() == 0 {
             return self.unflushed_since_ms.store(NEVER, Ordering::Relaxed);
         }
-        let since_ms = self.unflushed_since_ms.load(Ordering::Relaxed);
-        if since_ms == NEVER {
-            self.unflushed_since_ms.store(now_ms, Ordering::Relaxed);
-        } else if now_ms - since_ms >= flush_ms {
-            self.unflushed_since_ms.store(NEVER, Ordering::Relaxed);
+        // The first of the records may have come right after the last call.
+        let since_ms = match self.unflushed_since_ms.load(Ordering::Relaxed) {
+            NEVER => now_ms - period_ms,
+            since_ms => since_ms,
+        };
+        let is_due = now_ms + period_ms - since_ms > flush_ms;
+        self.unflushed_since_ms.store(if is_due { NEVER } else { since_ms }, Ordering::Relaxed);
+        if is_due {
             self.start_flush();
         }
     }
 
-    /// Whether the next flush would probably go into the journal.
-    pub(crate) fn suits_journal(&self) -> bool {
-        self.log.load().suits_journal()
+    /// Returns the journal into which the next flush would probably go.
+    pub(crate) fn suitable_journal(&self) -> Option<Arc<Journal>> {
+        let log = self.log.load();
+        log.journal().filter(|_| log.suits_journal()).cloned()
     }
 
     fn flush_on_helper(self: &Arc<Self>) {
-        let log = self.log.load();
-        if let Some(journal) = log.journal().filter(|_| log.suits_journal()) {
-            return self.flush_queues.push(journal, self);
+        if let Some(journal) = self.suitable_journal() {
+            return self.flush_queues.push(&mut std::iter::once((&journal, self, Asker::Partition)));
         }
-        let partition = self.clone();
-        self.environment.executors.run_blocking(Box::new(move || Self::flush_as_requested(vec![partition])));
+        let asked = vec![(self.clone(), Asker::Partition)];
+        self.environment.executors.run_blocking(Box::new(move || Self::flush_as_asked(asked)));
     }
 
-    /// Carries out one [`Partition::start_flush`] of each of these. Waits for the disk.
-    pub(super) fn flush_as_requested(partitions: Vec<Arc<Self>>) {
+    /// Flushes these partitions together, and tells those who have asked for it. Waits for the disk.
+    pub(super) fn flush_as_asked(asked: Vec<(Arc<Self>, Asker)>) {
         // This comes before the flush reads the log end. An append after it is then either flushed
         // now, or requests another flush.
-        partitions.iter().for_each(|partition| partition.flushes.begin());
+        let requested = asked.iter().filter(|(_, asker)| matches!(asker, Asker::Partition));
+        requested.for_each(|(partition, _)| partition.flushes.begin());
+        let (partitions, askers): (Vec<_>, Vec<_>) = asked.into_iter().unzip();
         let outcomes = Self::flush_together(&partitions);
-        for (partition, outcome) in partitions.into_iter().zip(outcomes) {
-            match outcome {
-                Ok(log) => partition.note_flushed(&log),
-                Err(error) => {
-                    tracing::error!("{}-{} cannot be flushed: {error}", partition.topic, partition.index);
-                    partition.wake_all();
-                }
+        for ((partition, asker), outcome) in partitions.into_iter().zip(askers).zip(outcomes) {
+            match asker {
+                Asker::Partition => partition.end_requested_flush(outcome),
+                Asker::Fetcher(fetcher) => drop(fetcher.send(outcome.map(drop))),
             }
-            if !partition.flushes.end() {
-                partition.flush_after_a_turn();
+        }
+    }
+
+    fn end_requested_flush(self: Arc<Self>, outcome: Result<Arc<Log>, StorageError>) {
+        match outcome {
+            Ok(log) => self.note_flushed(&log),
+            Err(error) => {
+                tracing::error!("{}-{} cannot be flushed: {error}", self.topic, self.index);
+                self.wake_all();
             }
+        }
+        if !self.flushes.end() {
+            self.flush_after_a_turn();
         }
     }
 
@@ -137,7 +151,7 @@ impl Partition {
     /// Flushes again after a worker has had a turn. The producers that were just acknowledged can
     /// then send their next records in time for this flush.
     fn flush_after_a_turn(self: Arc<Self>) {
-        let place = Place::Worker(self.index.unsigned_abs() as usize);
+        let place = self.environment.worker_for(self.index.unsigned_abs() as usize, Instant::now());
         self.environment.clone().spawn(place, move || async move {
             tokio::task::yield_now().await;
             self.flush_on_helper();

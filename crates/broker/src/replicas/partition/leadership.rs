@@ -190,12 +190,14 @@ impl Partition {
         let _ = self.step(|leader, moment| leader.brokers_changed(live_epoch(state, cluster), moment));
     }
 
-    /// Looks for replicas that lag. Returns what is to be proposed to the controller.
-    pub(crate) fn check_lag(&self) -> Option<IsrProposal> {
+    /// Looks for replicas that have lagged for longer than this. Returns what is to be proposed to the controller.
+    pub(crate) fn check_lag(&self, lag_time_max_ms: impl FnOnce() -> i64) -> Option<IsrProposal> {
         if self.leadership().is_alone {
             return None;
         }
-        self.step(Leader::check_lag)
+        self.step(|leader, moment| {
+            leader.check_lag(LogPosition { lag_time_max_ms: lag_time_max_ms(), ..moment })
+        })
     }
 
     /// The proposal that the controller has not decided yet.

@@ -88,7 +88,7 @@ pub(crate) struct Partition {
     flush_waiters: Arc<OffsetWaiters>,
     flushes: Flushes,
     flush_queues: Arc<FlushQueues>,
-    /// When `flush_if_due` first saw unflushed records, or `flush::NEVER`.
+    /// Since when there may have been unflushed records, as `flush_if_due` knows it, or `flush::NEVER`.
     unflushed_since_ms: AtomicI64,
     hints: fetch::ReadHints,
     traffic: Arc<Traffic>,
@@ -235,10 +235,14 @@ impl Partition {
     }
 
     /// Replaces the topic's settings.
-    pub(crate) fn set_settings(&self, settings: Arc<PartitionSettings>) {
+    pub(crate) fn set_settings(self: &Arc<Self>, settings: Arc<PartitionSettings>) {
         let _configuring = self.configuring.lock();
         self.log.load().set_config(settings.log.clone());
         self.settings.store(settings);
+        // With a lower `flush.messages`, unflushed records no longer count for the high watermark.
+        if self.owes_flush() {
+            self.start_flush();
+        }
     }
 
     /// Whether the leader's replication throttle applies to this partition on that broker.

@@ -21,6 +21,7 @@ use super::following::FetchedRecords;
 use super::mirrored::COPY_FLUSH_BYTES;
 use super::*;
 use crate::environment::{Executors, Place, SystemClock, SystemRandom, TaskMaker};
+use crate::replicas::gathering::Gathering;
 
 /// Nobody is reached, and what is left to other threads is never done.
 struct Nowhere;
@@ -77,7 +78,8 @@ pub(crate) fn partition_on(dirs: &Arc<LogDirs>, topic: &str) -> Arc<Partition> {
         PartitionSettings::new(TopicConfig::defaults(&layers), &BrokerConfig::new(&layers).unwrap());
     let log = new_log(&dirs, topic);
     let id = TopicIdPartition { topic_id: Uuid::from_u128(1), partition: 0 };
-    Arc::new(Partition::new(topic.into(), id, log, Arc::new(settings), dirs, Arc::default(), environment))
+    let queues = Arc::new(FlushQueues::new(Arc::new(Gathering::new(u32::MAX.into(), 0))));
+    Arc::new(Partition::new(topic.into(), id, log, Arc::new(settings), dirs, queues, environment))
 }
 
 fn new_log(dirs: &LogDirs, topic: &str) -> Arc<Log> {

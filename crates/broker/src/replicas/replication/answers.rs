@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use futures_util::future::{join, join_all};
+use futures_util::future::join_all;
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::ListOffsetsRequest;
 use klamm_protocol::messages::fetch_response::{FetchResponse, PartitionData};
@@ -302,9 +302,9 @@ pub(super) async fn carry_out(
             _ => None,
         };
         let partition = known.partition.clone();
-        if duty == Duty::Flush && partition.suits_journal() {
+        if let Some(journal) = (duty == Duty::Flush).then(|| partition.suitable_journal()).flatten() {
             journaled_keys.push(key);
-            journaled.push(partition);
+            journaled.push((journal, partition));
             continue;
         }
         // A file system commits the syncs that wait together in one go. Truncations stay in one row, since each
@@ -316,16 +316,12 @@ pub(super) async fn carry_out(
     let rows = rows
         .into_values()
         .map(|row| environment.blocking(move || Vec::from_iter(row.into_iter().map(|job| job()))));
-    let in_journal = async {
-        match journaled.is_empty() {
-            true => Vec::new(),
-            false => environment.blocking(move || flush(&journaled)).await.unwrap_or_default(),
-        }
-    };
-    let (in_rows, in_journal) = join(join_all(rows), in_journal).await;
-    for (key, result) in
-        in_rows.into_iter().flatten().flatten().chain(journaled_keys.into_iter().zip(in_journal))
-    {
+    let in_journal = replicas.flush_queues.flush_followers(&journaled);
+    let mut results = Vec::from_iter(join_all(rows).await.into_iter().flatten().flatten());
+    for (key, outcome) in journaled_keys.into_iter().zip(in_journal) {
+        results.extend(outcome.await.map(|outcome| (key, outcome.map_err(FollowError::from))));
+    }
+    for (key, result) in results {
         let Some(known) = followed.get_mut(&key) else { continue };
         match result {
             Ok(()) | Err(FollowError::Outdated) => {
@@ -343,10 +339,6 @@ pub(super) async fn carry_out(
     connected
 }
 
-fn flush(partitions: &[Arc<Partition>]) -> Vec<Result<(), FollowError>> {
-    Partition::flush_together(partitions).into_iter().map(|outcome| Ok(outcome.map(drop)?)).collect()
-}
-
 fn fulfil(
     partition: &Arc<Partition>,
     asked: Position,
@@ -354,7 +346,10 @@ fn fulfil(
     range: Option<LeaderRange>,
 ) -> Result<(), FollowError> {
     match (duty, range) {
-        (Duty::Flush, _) => flush(std::slice::from_ref(partition)).into_iter().collect(),
+        (Duty::Flush, _) => {
+            let mut outcomes = Partition::flush_together(std::slice::from_ref(partition)).into_iter();
+            Ok(outcomes.try_for_each(|outcome| outcome.map(drop))?)
+        }
         (Duty::Cut(end), _) => partition.cut_diverging(asked, end),
         (Duty::CutAtGap, _) => partition.cut_at_gap(asked),
         (Duty::CopyAgain { leader_start }, _) => partition.copy_again(asked, leader_start),

@@ -17,6 +17,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use klamm_log::remote::Bytes;
 use klamm_net::BufferPool;
+use klamm_net::peer::Link;
 use klamm_protocol::messages::FetchRequest;
 use klamm_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic, ReplicaState};
 use klamm_replica::relay::NO_BEAT;
@@ -24,6 +25,7 @@ use klamm_replica::{FetchKey, Fetcher, FetcherRequest, Position};
 
 use super::answers::{self, Followed, PartitionDuty};
 use super::fetchers::{Change, Slot, key_of};
+use crate::environment::Place;
 use crate::limits::{FETCHER_BUFFER_BYTES_MAX, PEER_FRAME_BYTES_MAX, REPLICA_RETRY_MS_MIN};
 use crate::peers::{PeerConnection, PeerError};
 use crate::replicas::Replicas;
@@ -66,21 +68,41 @@ impl FetcherError {
     }
 }
 
-/// Fetches the partitions of the slot. It never returns.
-pub(super) async fn run(replicas: Arc<Replicas>, slot: Arc<Slot>) {
-    let mut task = Task {
-        replicas,
-        slot,
-        fetcher: Fetcher::default(),
-        followed: BTreeMap::new(),
-        connection: None,
-        failures: 0,
-        has_moved: false,
-    };
+/// Starts to fetch the partitions of the slot, for ever.
+pub(super) fn start(replicas: Arc<Replicas>, slot: Arc<Slot>) {
+    let place = slot.place(&replicas);
+    let (fetcher, followed) = Default::default();
+    move_to(
+        place,
+        Task { replicas, slot, fetcher, followed, connection: None, failures: 0, has_moved: false },
+    );
+}
+
+/// Has a worker go on with the task. It keeps its connection, and so its fetch session.
+fn move_to(place: Place, task: Task) {
+    let Task { replicas, slot, fetcher, followed, connection, failures, has_moved } = task;
+    let link = connection.and_then(PeerConnection::rest);
+    replicas.clone().node().environment().spawn(place, move || {
+        let connection =
+            link.and_then(|mut link| link.move_to_this_thread().ok().map(|()| with_own_buffer(link)));
+        let mut task = Task { replicas, slot, fetcher, followed, connection, failures, has_moved };
+        if task.connection.is_none() {
+            task.hang_up();
+        }
+        run(task, place)
+    });
+}
+
+/// Returns when another worker has taken over.
+async fn run(mut task: Task, place: Place) {
     let (replicas, leader_id) = (task.replicas.clone(), task.slot.leader_id);
     let relay = replicas.relay().filter(|_| task.slot.is_relayed);
     loop {
         task.round(NO_BEAT).await;
+        let better_place = task.slot.place(&replicas);
+        if better_place != place {
+            return move_to(better_place, task);
+        }
         if let Some(relay) = relay.filter(|_| !task.fetcher.is_empty()) {
             let inbox = Inbox::new(relay.clone(), leader_id);
             tokio::select! {
@@ -270,7 +292,8 @@ impl Task {
             duties,
         )
         .await?;
-        self.connection = if is_new || is_idle { with_own_buffer(connection) } else { Some(connection) };
+        self.connection =
+            if is_new || is_idle { connection.rest().map(with_own_buffer) } else { Some(connection) };
         Ok(Exchanged::Answered)
     }
 }
@@ -291,9 +314,8 @@ pub(super) fn socket_timeout(replicas: &Replicas) -> Duration {
 
 /// Gives a connection an empty receive buffer of its own. Responses are too large for the thread's shared
 /// buffers, and allocating one for each costs page faults and copies.
-fn with_own_buffer(connection: PeerConnection) -> Option<PeerConnection> {
-    let buffers = BufferPool::new(FETCHER_BUFFER_BYTES_MAX);
-    Some(PeerConnection::resume(connection.rest()?, buffers, PEER_FRAME_BYTES_MAX))
+fn with_own_buffer(link: Link) -> PeerConnection {
+    PeerConnection::resume(link, BufferPool::new(FETCHER_BUFFER_BYTES_MAX), PEER_FRAME_BYTES_MAX)
 }
 
 /// The wait before the next attempt: short at first, since leaders move quickly, and

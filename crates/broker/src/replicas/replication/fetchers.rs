@@ -9,6 +9,7 @@ use klamm_metadata::MetadataImage;
 use klamm_replica::FetchKey;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use super::fetcher;
 use super::lost_leaders::LostLeaders;
@@ -40,6 +41,8 @@ struct State {
 pub(super) struct Slot {
     pub(super) leader_id: i32,
     pub(super) is_relayed: bool,
+    /// Spreads the fetchers over the workers.
+    number: usize,
     changes: Mutex<Vec<Change>>,
     pub(super) woken: Notify,
 }
@@ -51,6 +54,14 @@ pub(super) enum Change {
 }
 
 impl Slot {
+    /// Returns the worker that should run the fetcher now. That of relayed partitions never moves.
+    pub(super) fn place(&self, replicas: &Replicas) -> Place {
+        match self.is_relayed {
+            true => Place::Worker(self.number),
+            false => replicas.node().environment().worker_for(self.number, Instant::now()),
+        }
+    }
+
     pub(super) fn take(&self) -> Vec<Change> {
         std::mem::take(&mut *self.changes.lock())
     }
@@ -104,9 +115,7 @@ impl Fetchers {
         let is_new = !state.slots.contains_key(&id);
         let slot = state.slots.entry(id).or_insert_with(|| Slot::new(id));
         if is_new {
-            let (replicas, slot) = (replicas.clone(), slot.clone());
-            let place = Place::Worker(id.1.wrapping_add(leader_id.unsigned_abs() as usize));
-            replicas.clone().node().environment().spawn(place, move || fetcher::run(replicas, slot));
+            fetcher::start(replicas.clone(), slot.clone());
         }
         state.tell(id, Change::Follow(partition));
     }
@@ -150,6 +159,7 @@ impl Slot {
         Arc::new(Self {
             leader_id,
             is_relayed: number == RELAYED,
+            number: number.wrapping_add(leader_id.unsigned_abs() as usize),
             changes: Mutex::default(),
             woken: Notify::new(),
         })

@@ -23,7 +23,13 @@ impl Nearby {
 
     /// The follower to read from; none where the leader is as good. Only replicas in sync that have the
     /// offset are asked for: who lags would keep the consumer behind.
-    pub(crate) fn replica(&self, replicas: &Replicas, partition: &Partition, offset: i64) -> Option<i32> {
+    pub(crate) fn replica(
+        &self,
+        replicas: &Replicas,
+        partition: &Partition,
+        offset: i64,
+        listener: &str,
+    ) -> Option<i32> {
         if self.is_here(replicas.node().node_id()) {
             return None;
         }
@@ -32,6 +38,8 @@ impl Nearby {
                 leader.isr().contains(id)
                     && (state.log_start_offset..=state.end_offset).contains(&offset)
                     && self.is_here(*id)
+                    // A consumer does not know a broker that lacks its listener, and would ask for ever.
+                    && self.image.cluster.broker(*id).is_some_and(|broker| broker.endpoint(listener).is_some())
             });
             let by_lag = |(id, state): (i32, &klamm_replica::FollowerState)| {
                 ((state.end_offset, state.caught_up_ms), std::cmp::Reverse(id))

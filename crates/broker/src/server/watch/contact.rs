@@ -104,6 +104,9 @@ impl Contact {
             timeout_ms,
             unknocked_ms,
         );
+        // The verdict comes after a silence of at least the time-out.
+        let unreached_ms = self.hearing.unreachable_since_ms.map(|since_ms| now_ms - since_ms + timeout_ms);
+        condition.set_unreached_ms(unreached_ms.unwrap_or(0));
         let is_silent = now_ms - self.hearing.contact_ms >= timeout_ms - timeout_ms / 10;
         condition.set_isolated(is_silent && !self.knocking.is_empty());
     }

@@ -40,6 +40,8 @@ struct Watched {
     refused_appends: u64,
     /// When that count last rose, unless that is long ago.
     refused_ms: Option<i64>,
+    /// Whether a partition waits to be created there.
+    refuses_partitions: bool,
     /// The health by its room and its appends, and when that last improved.
     room_health: Health,
     improved_ms: Option<i64>,
@@ -77,6 +79,8 @@ impl Disks {
         let mut has_news = self.0.len() < count;
         for watched in &mut self.0 {
             has_news |= watched.look(broker, now_ms);
+            watched.refuses_partitions =
+                broker.condition().refuses_partitions(watched.probe.directory.path());
             watched.judge_room(now_ms);
             if watched.running.is_none() && now_ms - watched.began_ms >= DISK_PROBE_MS {
                 watched.begin(broker, now_ms, !is_alone && broker.config().klamm_disk_timeout_ms > 0);
@@ -134,6 +138,7 @@ impl Watched {
             speed,
             has_replicas: true,
             refused_ms: None,
+            refuses_partitions: false,
             room_health: Health::Well,
             improved_ms: None,
             told: DiskState::Well,
@@ -141,8 +146,9 @@ impl Watched {
     }
 
     fn state(&self) -> DiskState {
-        let appends = if self.refused_ms.is_some() { DiskState::Full } else { DiskState::Well };
-        self.room.state().max(self.speed.state()).max(appends)
+        let is_refusing = self.refused_ms.is_some() || self.refuses_partitions;
+        let refusals = if is_refusing { DiskState::Full } else { DiskState::Well };
+        self.room.state().max(self.speed.state()).max(refusals)
     }
 
     fn health(&self, now_ms: i64, timeout_ms: i64) -> Health {
@@ -162,6 +168,7 @@ impl Watched {
         self.refused_ms.take_if(|refused_ms| now_ms - *refused_ms >= REFUSED_APPEND_MS);
         let health = match self.room.state() {
             _ if self.refused_ms.is_some() => Health::Failed,
+            _ if self.refuses_partitions => Health::Ailing,
             DiskState::Full => Health::Ailing,
             DiskState::NearlyFull => Health::Weak,
             _ => Health::Well,
@@ -249,11 +256,11 @@ impl Watched {
             DiskState::Well => return String::new(),
             DiskState::NearlyFull => format!("nearly full: {}", room()),
             DiskState::Full if self.room.state() == DiskState::Full => format!("full: {}", room()),
-            DiskState::Full => {
-                "full: it refuses appends although bytes were free a moment ago. Check its room, its inodes, its quotas and the \
-                                limit of open files"
-                    .to_owned()
-            }
+            DiskState::Full => format!(
+                "full: it refuses {} although bytes were free a moment ago. Check its room, its inodes, its quotas and \
+                 the limit of open files",
+                if self.refused_ms.is_some() { "appends" } else { "new partitions" }
+            ),
             DiskState::Slow => "slow: it completes hardly any writes (klamm.disk.timeout.ms)".to_owned(),
             DiskState::Silent => "silent: it completes no writes (klamm.disk.timeout.ms)".to_owned(),
         };

@@ -9,6 +9,7 @@
 mod contact;
 mod disks;
 mod doubts;
+mod names;
 mod pulse;
 mod reports;
 mod rescue;
@@ -26,15 +27,16 @@ use crate::broker::Broker;
 use crate::condition::{self, Verdicts};
 use crate::environment::Place;
 use crate::events::{Event, EventKind};
-use crate::limits::{WATCH_ALONE_MS, WATCH_MS};
+use crate::limits::{STALL_MS, WATCH_ALONE_MS, WATCH_MS};
 
 /// Starts the watch of a node that has joined its cluster.
 pub(super) fn start(broker: &Arc<Broker>, metadata_dir: Arc<LogDirectory>) {
-    let [watching, reporting, resigning, doubting] = [(); 4].map(|()| broker.clone());
+    let [watching, reporting, resigning, doubting, naming] = [(); 5].map(|()| broker.clone());
     broker.environment().spawn(Place::Watch, move || run(watching, metadata_dir));
     broker.environment().spawn(Place::Watch, move || reports::run(reporting));
     broker.environment().spawn(Place::Watch, move || resignation::run(resigning));
     broker.environment().spawn(Place::Watch, move || doubts::follow_controller(doubting));
+    broker.environment().spawn(Place::Watch, move || names::run(naming));
 }
 
 async fn run(broker: Arc<Broker>, metadata_dir: Arc<LogDirectory>) {
@@ -61,7 +63,11 @@ async fn run(broker: Arc<Broker>, metadata_dir: Arc<LogDirectory>) {
         broker.condition().set_verdicts(next);
         let (tick_ms, began_ms) = (if is_alone { WATCH_ALONE_MS } else { WATCH_MS }, clock.monotonic_ms());
         tokio::time::sleep(Duration::from_millis(tick_ms as u64)).await;
-        now_ms += (clock.monotonic_ms() - began_ms).min(2 * tick_ms);
+        let ended_ms = clock.monotonic_ms();
+        if verdicts.is_stuck() || ended_ms - began_ms >= tick_ms + STALL_MS {
+            broker.condition().note_stall(ended_ms);
+        }
+        now_ms += (ended_ms - began_ms).min(2 * tick_ms);
     }
 }
 

@@ -1,0 +1,62 @@
+//! The thread that serves a connection, and the move to another one when the node's load has changed.
+
+use std::sync::Arc;
+
+use klamm_net::Stream;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use crate::broker::Broker;
+use crate::connections::connection;
+use crate::connections::listener::ConnectionPermit;
+use crate::environment::Place;
+use crate::security::peer::{ListenerRole, Peer};
+
+/// Where a connection is served.
+pub(super) struct Seat {
+    pub(super) _permit: ConnectionPermit,
+    /// Its number among those of its listener, which spreads them over the workers.
+    pub(super) number: usize,
+    pub(super) place: Place,
+}
+
+/// A connection without unanswered requests, which any thread can take up.
+pub(super) struct Client {
+    pub(super) seat: Seat,
+    pub(super) peer: Arc<Peer>,
+    pub(super) stream: Stream,
+    /// The bytes that were received and not handled yet.
+    pub(super) unread: Vec<u8>,
+    /// It has not seen the hang-ups that come during a move.
+    pub(super) hang_ups: watch::Receiver<()>,
+}
+
+impl Seat {
+    /// Returns the worker to which the connection should move, if it is on another one.
+    pub(super) fn better_place(&self, broker: &Broker, now: Instant) -> Option<Place> {
+        let place = broker.environment().worker_for(self.number, now);
+        (place != self.place && self.place != Place::Spare).then_some(place)
+    }
+}
+
+impl Client {
+    /// Has another worker serve the connection from now on.
+    pub(super) fn move_to(mut self, broker: Arc<Broker>, place: Place) {
+        self.seat.place = place;
+        broker.clone().environment().spawn(place, move || async move {
+            // After an error the stream reads as closed, so the connection ends in the usual way.
+            if let Err(error) = self.stream.move_to_this_thread() {
+                tracing::warn!("cannot serve the connection from {} any longer: {error}", self.peer.address);
+                self.unread.clear();
+            }
+            if let (Some(cutter), ListenerRole::Broker) = (self.stream.cutter(), self.peer.role) {
+                broker.open_connections().insert(
+                    self.peer.connection_id,
+                    self.peer.meter.clone(),
+                    Some(cutter),
+                );
+            }
+            connection::serve(broker, self).await;
+        });
+    }
+}
