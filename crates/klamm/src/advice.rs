@@ -41,7 +41,8 @@ impl From<RequestError> for Failure {
             RequestError::Connect(error) if error.is_authentication() => Failure::new(error.to_string()),
             RequestError::Connect(ConnectError::Closed { .. }) | RequestError::Disconnected { .. } => {
                 Failure::new(format!(
-                    "{error}; check that security.protocol in --command-config is the listener's"
+                    "{error}; check that security.protocol in --command-config is the listener's. A \
+                     broker that is sick or cut off closes connections too"
                 ))
             }
             // Only the cluster's own answer gives an address a broker's id.
@@ -49,7 +50,7 @@ impl From<RequestError> for Failure {
                 ConnectError::Dial { ref broker, .. } | ConnectError::TimedOut { ref broker, .. },
             ) if broker.id.is_some() => Failure::new(format!(
                 "{error}; the cluster itself names this address, so if that broker runs, its \
-                     advertised.listeners must name one that this machine can reach"
+                     advertised.listeners must name one that this machine can reach, and it must be below max.connections"
             )),
             // The look-up of the name or the credentials have failed, and the error says which.
             RequestError::Connect(ConnectError::Dial { ref source, .. })

@@ -5,14 +5,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use klamm_client::{
-    Admin, ClusterDescription, ConfigResource, Partition, Quorum, QuorumReplica, Reassignment, Topic,
-    TopicPartition,
+    Admin, AdminError, ClusterDescription, ConfigResource, ErrorCode, Partition, Quorum, QuorumReplica,
+    Reassignment, Topic, TopicPartition,
 };
+use tokio::time::timeout;
 
 use crate::Operation;
 
+/// Without an active controller, a broker keeps a question about the quorum waiting. An election takes less time.
+const QUORUM_ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
 /// A voter that was not at the leader's end for so long is behind, in milliseconds.
 const VOTER_LAG_MS_MAX: i64 = 10_000;
 /// A voter that has not fetched for so long is behind, in milliseconds: one that lives fetches twice a second
@@ -96,15 +101,23 @@ pub struct Findings {
 }
 
 impl Picture {
-    /// Asks the cluster.
+    /// Asks the cluster. If no active controller answers, the quorum has no leader and no voters, and there are no moves.
     #[inline(never)]
     pub fn take(admin: &Admin) -> Operation<'_, Self> {
         Box::pin(async move {
+            // The first question fails if no broker answers, and must not count against the quorum's time.
+            admin.describe_cluster(false).await?;
+            let quorum = match timeout(QUORUM_ANSWER_TIME_MAX, quorum(admin)).await {
+                Ok(answer) => answer?,
+                Err(_) => unknown_quorum(-1),
+            };
             let topics = admin.list_topics(true).await?;
             let cluster = admin.describe_cluster(true).await?;
-            let quorum = admin.describe_quorum().await?;
             let min_isr = min_isr(admin, &topics).await?;
-            let moves = admin.list_partition_reassignments(None).await?;
+            let moves = match quorum.leader {
+                ..0 => BTreeMap::new(),
+                _ => admin.list_partition_reassignments(None).await?,
+            };
             Ok(Self { cluster, quorum, topics, expectations: Expectations { min_isr, moves } })
         })
     }
@@ -239,6 +252,32 @@ pub fn min_isr<'a>(admin: &'a Admin, topics: &[Arc<Topic>]) -> Operation<'a, BTr
         }
         Ok(bounds)
     })
+}
+
+/// Describes the quorum. A broker that is cut off refuses that, and its metadata is outdated. This and all later
+/// questions then go to one of the brokers that it names.
+#[inline(never)]
+pub(crate) fn quorum(admin: &Admin) -> BoxFuture<'_, Result<Quorum, AdminError>> {
+    let is_cut_off = |answer: &Result<Quorum, AdminError>| matches!(answer, Err(AdminError::Refused { refusal, .. }) if refusal.code == ErrorCode::NOT_CONTROLLER);
+    Box::pin(async move {
+        let mut answer = admin.describe_quorum().await;
+        if is_cut_off(&answer) {
+            admin.describe_topics([""; 0]).await?;
+            for node in admin.describe_cluster(false).await?.brokers {
+                if admin.connection(Some(node.broker.id)).await.is_ok() {
+                    break;
+                }
+            }
+            answer = admin.describe_quorum().await;
+        }
+        if is_cut_off(&answer) { Ok(unknown_quorum(-1)) } else { answer }
+    })
+}
+
+/// Returns a quorum of which nothing is known but its leader, which is −1 if it has none.
+pub(crate) fn unknown_quorum(leader: i32) -> Quorum {
+    let (voters, observers, endpoints) = Default::default();
+    Quorum { leader, leader_epoch: -1, high_watermark: -1, voters, observers, endpoints }
 }
 
 pub(crate) fn voters_behind(quorum: &Quorum) -> Vec<i32> {

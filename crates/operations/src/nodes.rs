@@ -140,6 +140,12 @@ pub struct Condition {
     /// One sentence for each leader whose relayed topics are replicated directly, because the store fails.
     #[serde(default)]
     pub relay_troubles: Vec<String>,
+    /// One sentence for each replica with `flush.messages=1` that lacked committed records when the node started.
+    #[serde(default)]
+    pub losses: Vec<String>,
+    /// The folders of the replicas whose compaction has met a damaged batch.
+    #[serde(default)]
+    pub uncleanable: Vec<String>,
 }
 
 /// A client that takes producer ids from a broker.

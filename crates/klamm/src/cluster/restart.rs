@@ -57,6 +57,9 @@ impl Restart {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
         let admin = self.connection.admin()?;
         let picture = Picture::take(&admin).await?;
+        if picture.quorum.leader < 0 {
+            return Err(Failure::new("the metadata quorum has no leader, so the controllers are not known"));
+        }
         let mut nodes = restart::order(&picture);
         if let Some(id) = self.nodes.iter().find(|id| nodes.iter().all(|node| node.id != **id)) {
             return Err(Failure::usage(format!(

@@ -53,6 +53,9 @@ impl Dump {
         let mut report = Report::new(Output::stdout());
         for path in &self.paths {
             self.dump_path(&mut report, path)?;
+            if self.verify {
+                report.note_journal(path)?;
+            }
         }
         report.finish()
     }

@@ -3,6 +3,9 @@
 use std::io::{self, IsTerminal};
 use std::path::Path;
 
+use klamm_log::disk::RealDisk;
+use klamm_log::has_journal;
+
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::progress_line::ProgressLine;
@@ -27,6 +30,19 @@ impl Report {
     pub(crate) fn file(&mut self, path: &Path) -> Result<(), Failure> {
         self.progress.show(|| path.display().to_string());
         self.line(path.display().to_string())
+    }
+
+    /// Says so if the log directory of this path has a journal, which explains a damaged end of a segment.
+    pub(crate) fn note_journal(&mut self, path: &Path) -> Result<(), Failure> {
+        let path = std::path::absolute(path).unwrap_or_default();
+        let Some(directory) = path.ancestors().take(3).find(|folder| has_journal(&RealDisk, folder)) else {
+            return Ok(());
+        };
+        self.line(format!(
+            "{} has a journal, so its node runs or has not stopped cleanly. The next start restores the ends of its \
+             segments; delete nothing before that.",
+            directory.display()
+        ))
     }
 
     /// Something that should not be so.

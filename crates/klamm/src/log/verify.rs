@@ -71,6 +71,7 @@ impl Verify {
                 if verify_below(&mut report, Path::new(folder))? == 0 {
                     return Err(Failure::new(format!("{folder} holds no partition's files")));
                 }
+                report.note_journal(Path::new(folder))?;
             }
         }
         report.finish()

@@ -6,6 +6,7 @@ use std::process::Command;
 
 use crate::bad_input::broker::Broker;
 use crate::binary::Run;
+use crate::broker::mirror::eventually;
 
 /// A volume of a few megabytes, unmounted when dropped.
 struct SmallVolume {
@@ -14,9 +15,13 @@ struct SmallVolume {
 
 impl SmallVolume {
     fn mount() -> Self {
+        Self::mount_with("size=8m")
+    }
+
+    fn mount_with(options: &str) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let mounted = Command::new("mount")
-            .args(["-t", "tmpfs", "-o", "size=8m", "klamm-test"])
+            .args(["-t", "tmpfs", "-o", options, "klamm-test"])
             .arg(folder.path())
             .status();
         assert!(mounted.unwrap().success(), "mounting needs root, or `unshare --map-root-user --mount`");
@@ -100,6 +105,26 @@ fn a_topic_that_is_created_on_a_full_disk_works_once_there_is_room() {
     assert_eq!(broker.out(&["produce", "late", "--print-offsets"], b"first\n"), "0 0\n");
     let said = broker.stop();
     assert_eq!(said.matches("late-0 cannot be opened").count(), 1, "{said}");
+}
+
+#[test]
+#[ignore = "needs the right to mount; `.ci/run` runs it"]
+fn a_partition_that_gets_no_inode_makes_the_cluster_unhealthy() {
+    let volume = SmallVolume::mount_with("size=8m,nr_inodes=200");
+    let broker = Broker::start(&volume.path("data"));
+    let ballast = volume.path("ballast");
+    fs::create_dir(&ballast).unwrap();
+    (0..).map_while(|number| fs::write(ballast.join(format!("{number}")), b"").ok()).for_each(drop);
+    broker.out(&["topic", "create", "late"], b"");
+    let health = || broker.klamm(&["cluster", "health"], b"");
+    eventually("the cluster is unhealthy", || health().code == 1);
+    let Run { out, err, .. } = health();
+    assert_eq!(out, format!("full disk: {} of broker 1\n", volume.path("data").display()), "{err}");
+    let Run { out, .. } = broker.klamm(&["doctor"], b"");
+    assert!(out.contains("it refuses new partitions"), "{out}");
+    fs::remove_dir_all(&ballast).unwrap();
+    eventually("the cluster is healthy", || health().out == "healthy\n");
+    assert_eq!(broker.out(&["produce", "late", "--print-offsets"], b"first\n"), "0 0\n");
 }
 
 /// The records with these numbers are there, in order, and no others.

@@ -10,7 +10,7 @@ mod features;
 mod groups;
 mod kafka_tools;
 mod manual;
-mod mirror;
+pub(crate) mod mirror;
 mod registry;
 mod released;
 mod stopping;

@@ -8,13 +8,14 @@ use klamm_client::schedule::INBOX_SUFFIX;
 
 use super::Severity::{Critical, Warning};
 use super::{Finding, Patient, Report, growth, log_directories, relay, topic_option};
-use crate::nodes::{self, Certificate, Disk};
+use crate::nodes::{self, Answers, Certificate, Condition, Disk};
 use crate::time::{format_time, now_ms, shown_duration};
 use crate::units::shown_bytes;
 use crate::{Error, policies};
 
 const HOUR_MS: i64 = 3_600_000;
 const DAY_MS: i64 = 24 * HOUR_MS;
+const CLOCK_DIFFERENCE_SECONDS_MAX: i64 = 60;
 /// A node that has just started has seen too little of its disk for a forecast.
 const GROWTH_MS_MIN: i64 = 10 * 60_000;
 
@@ -72,9 +73,16 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
                 "node-sick",
                 format!("Node {id} reports a trouble: {}", trouble.trim_end_matches('.')),
             )
-            .because("The controller moves its leaders to healthier brokers, if there are any. It comes back by itself.")
+            .because("The controller moves its leaders to healthier brokers, if there are any. It comes back by itself once the fault is gone, unless a log directory is offline.")
             .run("klamm cluster events")
             .step(format!("fix the disk or the network of node {id}"))
+        }));
+        report.findings.extend(growth::judge_uncleanable(*id, &condition.uncleanable));
+        report.findings.extend(condition.losses.iter().map(|loss| {
+            Finding::new(Critical, "records-lost", format!("When node {id} started, {loss}"))
+                .because("Unless the replica was still catching up, its journal was missing, or its disk has lost synced writes. The records are gone if this node was their last leader.")
+                .step(format!("check the disk, and restore the records from a backup if they are gone; a restart of node {id} ends this finding"))
+                .run("klamm cluster events")
         }));
         report.findings.extend(
             condition.certificates.iter().filter_map(|it| judge_certificate(*id, it, patient.now_ms)),
@@ -84,7 +92,22 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
     report.findings.extend(growth::judge_producer_ids(&known));
     report.findings.extend(growth::judge_compactions(&known));
     report.findings.extend(relay::judge(&known));
+    report.findings.extend(judge_clocks(&conditions));
     Ok(report)
+}
+
+/// All nodes were asked at the same time, and have answered within a few seconds.
+pub(super) fn judge_clocks(conditions: &Answers<Condition>) -> Option<Finding> {
+    let clocks = conditions.iter().filter_map(|(id, answer)| Some((answer.known()?.at_ms, id)));
+    let ((earliest_ms, behind), (latest_ms, ahead)) = (clocks.clone().min()?, clocks.max()?);
+    let seconds = latest_ms.saturating_sub(earliest_ms) / 1000;
+    (seconds >= CLOCK_DIFFERENCE_SECONDS_MAX).then(|| {
+        let what = format!("The clock of node {behind} is {seconds} s behind that of node {ahead}");
+        Finding::new(Warning, "clocks-differ", what)
+            .because("Retention and expiry depend on the clocks, and a node that is an hour behind refuses records.")
+            .step("synchronise the clocks of all nodes; the events of each carry its own time:")
+            .run("klamm cluster events")
+    })
 }
 
 pub(super) fn judge_disk(broker: i32, directory: &LogDir, disk: &Disk, now_ms: i64) -> Option<Finding> {

@@ -65,6 +65,19 @@ pub(super) fn judge_compactions(conditions: &[&Condition]) -> Vec<Finding> {
     replicas.into_iter().map(finding).collect()
 }
 
+pub(super) fn judge_uncleanable(id: i32, folders: &[String]) -> Option<Finding> {
+    let what = format!("Broker {id} cannot compact {}", names(folders.first().map(|_| folders)?));
+    Some(
+        Finding::new(Warning, "compaction-fails", what)
+            .because("A batch there is damaged, so consumers cannot read it, and the log grows.")
+            .step("find the batch on that broker's machine:")
+            .run("klamm log verify FOLDER")
+            .step(
+                "if another replica is in sync and intact, stop the broker, remove that folder, and start it",
+            ),
+    )
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -73,6 +86,15 @@ mod tests {
     fn taking(per_hour: i64, refused: i64) -> Condition {
         let taker = ProducerIdTaker { user: "alice".into(), client_id: "shop-".into(), per_hour, refused };
         Condition { producer_ids: vec![taker], ..Condition::default() }
+    }
+
+    #[test]
+    fn a_log_that_cannot_be_compacted_is_named_with_its_broker() {
+        assert_eq!(judge_uncleanable(2, &[]), None);
+        assert_eq!(
+            judge_uncleanable(2, &["/d/t-0".to_owned()]).unwrap().what,
+            "Broker 2 cannot compact /d/t-0"
+        );
     }
 
     #[test]

@@ -71,7 +71,7 @@ pub const CHECKS: [&str; 31] = [
 ];
 
 /// The type of [`CHECKS`] is released, so later checks stand here.
-const LATER_CHECKS: [&str; 15] = [
+const LATER_CHECKS: [&str; 18] = [
     "group-ahead",
     "broker-draining",
     "broker-maintenance",
@@ -86,6 +86,9 @@ const LATER_CHECKS: [&str; 15] = [
     "producer-ids",
     "compaction-waits",
     "relay-fails",
+    "records-lost",
+    "clocks-differ",
+    "compaction-fails",
     "capture-gap",
 ];
 
@@ -209,28 +212,23 @@ pub fn examine<'a>(admin: &'a Admin, options: &'a Options) -> Operation<'a, Repo
 /// Unlike [`Picture::take`], it does without the parts that only a controller knows. Also returns
 /// whether the moves are known.
 async fn picture(admin: &Admin, report: &mut Report) -> Result<(Picture, bool), Error> {
+    // The first question fails if no broker answers, and must not count against the quorum's time.
+    admin.describe_cluster(false).await?;
+    let quorum = timeout(ANSWER_TIME_MAX, health::quorum(admin)).await;
     let (topics, cluster) = (admin.list_topics(true).await?, admin.describe_cluster(true).await?);
-    let (quorum, moves) = tokio::join!(
-        timeout(ANSWER_TIME_MAX, admin.describe_quorum()),
-        timeout(ANSWER_TIME_MAX, admin.list_partition_reassignments(None))
-    );
-    let unknown = |leader| Quorum {
-        leader,
-        leader_epoch: -1,
-        high_watermark: -1,
-        voters: Vec::new(),
-        observers: Vec::new(),
-        endpoints: BTreeMap::new(),
+    let moves = match quorum {
+        Ok(Ok(Quorum { leader: ..0, .. })) | Err(_) => None,
+        Ok(_) => timeout(ANSWER_TIME_MAX, admin.list_partition_reassignments(None)).await.ok(),
     };
     let quorum = match quorum.map(|answer| answer.map_err(Error::from)) {
         Ok(Ok(quorum)) => quorum,
         Ok(Err(error)) if is_withheld(&error) => {
             report.missed("the metadata quorum", Some(error));
-            unknown(cluster.controller.unwrap_or(-1))
+            health::unknown_quorum(cluster.controller.unwrap_or(-1))
         }
-        _ => unknown(-1),
+        _ => health::unknown_quorum(-1),
     };
-    let moves = moves.ok().and_then(Result::ok);
+    let moves = moves.and_then(Result::ok);
     let (knows_moves, moves) = (moves.is_some(), moves.unwrap_or_default());
     if !knows_moves {
         report.unchecked.push("forgotten throttles: the controller does not list the moves".to_owned());

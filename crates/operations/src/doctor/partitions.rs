@@ -35,10 +35,11 @@ pub(super) fn judge(picture: &Picture, directories: &BTreeMap<i32, Vec<LogDir>>)
     findings.extend(health.fenced.iter().map(|id| {
         Finding::new(Warning, "broker-fenced", format!("Broker {id} does not serve"))
             .because(
-                "It has stopped, or its heartbeats do not reach the controller. Its replicas fall behind.",
+                "It has stopped, its heartbeats do not reach the controller, or it has stepped down because its disk \
+                 hangs. The events say which. Its replicas fall behind.",
             )
-            .run("klamm cluster events")
-            .step("start it again; if it is gone for good:")
+            .run(format!("klamm cluster events --kind broker --subject {id}"))
+            .step("if it is sick, check its disk, and otherwise its process and its network; if it is gone for good, and other brokers can take its replicas:")
             .run(format!("klamm broker decommission {id} --execute"))
     }));
     // A partition is named only with its worst fault.
@@ -117,7 +118,7 @@ fn absentees(
         }
     }
     let sentences = lacks.into_iter().map(|(id, bytes)| match (serving.contains(&id), bytes) {
-        (false, _) => format!("Broker {id} is down."),
+        (false, _) => format!("Broker {id} does not serve."),
         (true, 0) => format!("Broker {id} serves, and is not in sync."),
         (true, bytes) => {
             format!("Broker {id} serves, and is about {} behind.", shown_bytes(bytes.unsigned_abs()))

@@ -11,7 +11,7 @@ pub(super) fn judge(conditions: &[&Condition]) -> Vec<Finding> {
     let troubles = conditions.iter().flat_map(|condition| &condition.relay_troubles);
     let finding = |trouble: &String| {
         Finding::new(Warning, "relay-fails", format!("The relay fails: {trouble}"))
-            .because("No record is lost, but replication costs traffic between racks again.")
+            .because("No record is lost, but the bill is higher.")
             .step("check that the store works, and that all brokers have broker.rack and the same klamm.remote.* settings")
     };
     troubles.take(TROUBLES_SHOWN_MAX).map(finding).collect()

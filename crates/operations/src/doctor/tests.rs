@@ -10,7 +10,7 @@ use klamm_client::{
 use super::*;
 use crate::definitions::Settings;
 use crate::lag::{GroupLag, Position};
-use crate::nodes::{Certificate, Disk, Event};
+use crate::nodes::{Answer, Certificate, Condition, Disk, Event};
 
 const DAY_MS: i64 = 86_400_000;
 
@@ -93,7 +93,7 @@ fn a_partition_is_named_with_its_worst_fault_and_its_absent_brokers() {
     let found = partitions::judge(&picture, &directories.into());
     assert_eq!(
         found[2].why,
-        "They refuse writes with acks=all. Broker 2 serves, and is about 4.00 kB behind. Broker 3 is down."
+        "They refuse writes with acks=all. Broker 2 serves, and is about 4.00 kB behind. Broker 3 does not serve."
     );
     assert_eq!(found[3].what, "1 partition has replicas out of sync: c-0");
     let expected = [
@@ -104,6 +104,19 @@ fn a_partition_is_named_with_its_worst_fault_and_its_absent_brokers() {
         "leaders-displaced",
     ];
     assert_eq!(checks(found), expected);
+}
+
+#[test]
+fn clocks_are_compared_with_each_other() {
+    let judge = |times: [i64; 3]| {
+        let answers = times.map(|at_ms| Answer::Known(Condition { at_ms, ..Condition::default() }));
+        disks::judge_clocks(&(1..).zip(answers).collect()).map(|finding| finding.what)
+    };
+    assert_eq!(judge([0, 3000, 59_999]), None);
+    assert_eq!(
+        judge([7_200_000, 0, 7_201_000]).unwrap(),
+        "The clock of node 2 is 7201 s behind that of node 3"
+    );
 }
 
 #[test]
