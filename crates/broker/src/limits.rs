@@ -436,6 +436,10 @@ pub(crate) const ANNOUNCED_HOLD_MS: u64 = 2000;
 pub(crate) const UNOPENED_RETRY_MS: u64 = 1000;
 /// The time between two beats of the relay.
 pub(crate) const RELAY_BEAT_MS: u64 = 200;
+/// The same for a busy broker, whose further requests cost little beside what its bytes save.
+pub(crate) const RELAY_BUSY_BEAT_MS: u64 = 125;
+/// A broker is busy from this rate of relayed bytes on.
+pub(crate) const RELAY_BUSY_BYTES_PER_SECOND: u64 = 5_000_000;
 /// The time for a request of the relay to the store. After it, the records go directly.
 pub(crate) const RELAY_PATIENCE_MS: u64 = 2000;
 /// Bytes of the objects that are being stored. Further beats go directly.

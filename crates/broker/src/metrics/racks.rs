@@ -67,6 +67,8 @@ pub(super) fn fact(metrics: &Metrics) -> Value {
         "has_store": replicas.relay().is_some(),
         "selects_replicas_by_rack": node.config().selects_replicas_by_rack(),
         "beat_ms": crate::limits::RELAY_BEAT_MS,
+        "busy_beat_ms": crate::limits::RELAY_BUSY_BEAT_MS,
+        "busy_bytes_per_second": crate::limits::RELAY_BUSY_BYTES_PER_SECOND,
         "object_bytes_min": node.environment().bounds().relay_object_bytes_min,
         "requests": Map::from_iter(requests),
         "topics": Value::from_iter(topics),

@@ -297,20 +297,18 @@ impl Measurement {
             let sum = |is_meant: &dyn Fn(&TopicCounters) -> bool, bytes: fn(&Bytes) -> f64| -> f64 {
                 broker.topics.iter().filter(|topic| is_meant(topic)).map(|topic| bytes(&topic.bytes)).sum()
             };
+            let now = puts_per_second(broker, sum(&|topic| topic.is_relayed, |bytes| bytes.produced.sum()));
             let is_relayed_then = |topic: &TopicCounters| topic.is_relayed || is_added(topic);
-            let rate_min = relay_rate_min(broker);
-            if sum(&|topic| topic.is_relayed, |bytes| bytes.produced.sum()) >= rate_min {
-                let is_new = |topic: &TopicCounters| !topic.is_relayed && is_added(topic);
-                return prices.of_bytes(sum(&is_new, |bytes| bytes.replicated.other_rack));
-            }
-            if sum(&is_relayed_then, |bytes| bytes.produced.sum()) < rate_min {
+            let then = puts_per_second(broker, sum(&is_relayed_then, |bytes| bytes.produced.sum()));
+            if then == 0.0 {
                 return 0.0;
             }
-            let put = 1000.0 / broker.beat_ms;
+            // A topic that is relayed already goes directly while the broker has too few such bytes.
+            let is_new = |topic: &TopicCounters| is_added(topic) && (!topic.is_relayed || now == 0.0);
             let readers = self.brokers.iter().filter(|other| other.rack != broker.rack).count();
-            let requests = Requests { put, get: put * readers as f64, ..Requests::default() };
-            prices.of_bytes(sum(&is_added, |bytes| bytes.replicated.other_rack))
-                - prices.of_requests(requests)
+            let requests =
+                Requests { put: then - now, get: (then - now) * readers as f64, ..Requests::default() };
+            prices.of_bytes(sum(&is_new, |bytes| bytes.replicated.other_rack)) - prices.of_requests(requests)
         };
         self.brokers.iter().map(saving).sum()
     }
@@ -349,6 +347,14 @@ fn advise_against_relay(prices: &Prices, relayed: f64, requests_per_month: f64) 
 /// Returns the bytes in a second below which a broker sends its relayed topics directly.
 fn relay_rate_min(broker: &Counters) -> f64 {
     broker.object_bytes_min * 1000.0 / broker.beat_ms
+}
+
+/// Returns the objects that a broker stores in a second at this rate of relayed bytes.
+fn puts_per_second(broker: &Counters, rate: f64) -> f64 {
+    if rate < relay_rate_min(broker) {
+        return 0.0;
+    }
+    1000.0 / if rate >= broker.busy_bytes_per_second { broker.busy_beat_ms } else { broker.beat_ms }
 }
 
 fn gets_no_advice(topic: &TopicCounters) -> bool {

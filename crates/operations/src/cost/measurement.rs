@@ -41,6 +41,9 @@ pub(super) struct Counters {
     pub(super) has_store: bool,
     pub(super) selects_replicas_by_rack: bool,
     pub(super) beat_ms: f64,
+    /// The shorter beat from `busy_bytes_per_second` of relayed records on.
+    pub(super) busy_beat_ms: f64,
+    pub(super) busy_bytes_per_second: f64,
     pub(super) object_bytes_min: f64,
     pub(super) requests: Requests,
     pub(super) topics: Vec<TopicCounters>,

@@ -22,6 +22,8 @@ fn broker(rack: &str, topics: &[TopicCounters]) -> Counters {
         has_store: true,
         selects_replicas_by_rack: true,
         beat_ms: 200.0,
+        busy_beat_ms: 125.0,
+        busy_bytes_per_second: 100.0 * MIB,
         object_bytes_min: MIB / 4.0,
         topics: topics.to_vec(),
         ..Counters::default()
@@ -71,6 +73,20 @@ fn small_topics_pay_only_together_and_the_clusters_own_never() {
         advice(&bill),
         [("*", 616 - 229, "klamm.replication.relay=true"), ("a", 0, "relaying"), ("b", 0, "relaying")]
     );
+}
+
+#[test]
+fn a_busy_broker_pays_for_its_shorter_beat() {
+    let saving = |busy_bytes_per_second| {
+        let mut measurement = three_brokers(&[topic("a", 10.0 * MIB)]);
+        measurement
+            .brokers
+            .iter_mut()
+            .for_each(|broker| broker.busy_bytes_per_second = busy_bytes_per_second);
+        measurement.bill(Prices::default()).unwrap().advice[0].saves_per_month
+    };
+    // Five beats a second cost the three brokers 229, and eight cost three fifths more.
+    assert_eq!((saving(11.0 * MIB) - saving(9.0 * MIB)).round(), 137.0);
 }
 
 #[test]

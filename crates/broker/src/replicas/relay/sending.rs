@@ -14,7 +14,9 @@ use super::objects::{self, Object, Tail};
 use super::requests::in_time;
 use super::{Relay, StoreRequest};
 use crate::environment::Place;
-use crate::limits::{RELAY_BEAT_MS, RELAY_STORING_BYTES_MAX};
+use crate::limits::{
+    RELAY_BEAT_MS, RELAY_BUSY_BEAT_MS, RELAY_BUSY_BYTES_PER_SECOND, RELAY_STORING_BYTES_MAX,
+};
 use crate::node::Distance;
 use crate::replicas::Replicas;
 use crate::replicas::replication::key_of;
@@ -60,10 +62,16 @@ pub(super) async fn run(relay: Arc<Relay>, replicas: Arc<Replicas>) {
     let sender = Arc::new(Sender { relay, replicas, store, breaker, storing_bytes: Arc::default() });
     let mut ticks = interval(Duration::from_millis(RELAY_BEAT_MS));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut beat_ms = RELAY_BEAT_MS;
     loop {
-        ticks.tick().await;
+        let began = ticks.tick().await;
         let listeners = sender.relay.beats.lock().tick(sender.relay.now_ms());
-        sender.send(sender.tails(&listeners)).await;
+        let bytes = sender.send(sender.tails(&listeners)).await;
+        let is_busy = bytes as u64 * 1000 >= RELAY_BUSY_BYTES_PER_SECOND * beat_ms;
+        beat_ms = if is_busy { RELAY_BUSY_BEAT_MS } else { RELAY_BEAT_MS };
+        if is_busy {
+            ticks.reset_at(began + Duration::from_millis(beat_ms));
+        }
         if listeners.is_empty() {
             sender.relay.asked.notified().await;
         }
@@ -98,18 +106,19 @@ impl Sender {
         tails
     }
 
-    /// Makes the beats for these tails. Whatever no object takes goes directly.
-    async fn send(self: &Arc<Self>, tails: Vec<Tail>) {
+    /// Makes the beats for these tails. Whatever no object takes goes directly. Returns the bytes of the objects.
+    async fn send(self: &Arc<Self>, tails: Vec<Tail>) -> usize {
         if tails.is_empty() {
-            return;
+            return 0;
         }
         let mut rest: BTreeMap<_, _> = tails.iter().map(|tail| (tail.span.key, tail.span.clone())).collect();
         let reading = self.clone();
         let Ok((permit, objects)) =
             self.relay.node.environment().blocking(move || reading.read(&tails)).await
         else {
-            return;
+            return 0;
         };
+        let bytes = objects.iter().map(|object| object.bytes.len()).sum();
         for mut object in objects {
             let beat = (permit == Permit::Relied).then(|| {
                 for span in &object.spans {
@@ -131,6 +140,7 @@ impl Sender {
                 beats.stored(beat, BTreeMap::new());
             });
         }
+        bytes
     }
 
     /// Returns the objects to store; none if that would not pay, or if the store is failing. Waits for the disk.
