@@ -158,6 +158,15 @@ fn after_power_loss() -> SimulatedDisk {
 }
 
 #[test]
+fn a_folder_that_has_lost_its_topic_id_gets_its_records_back() {
+    let disk = after_power_loss();
+    let id_file = |number| format!("/a/{}/partition.metadata", partition(number));
+    disk.open(Path::new(&id_file(0)), Access::Write).unwrap().set_size(0).unwrap();
+    disk.remove(Path::new(&id_file(1))).unwrap();
+    assert!(try_start(&disk).unwrap().losses().is_empty());
+}
+
+#[test]
 fn a_damaged_journal_stops_the_start_and_the_lost_records_are_named() {
     assert!(try_start(&after_power_loss()).unwrap().losses().is_empty());
     let (disk, file) = (after_power_loss(), Path::new(JOURNAL_FILES[1]));

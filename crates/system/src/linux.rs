@@ -44,6 +44,11 @@ pub fn prefetch(file: &File, position: u64, length: u64) {
     let _ = rustix::fs::fadvise(file, position, NonZeroU64::new(length), Advice::WillNeed);
 }
 
+/// Drops the pages of a file that Linux counts as written, so that later reads show what the device has.
+pub fn forget_cached(file: &File) {
+    let _ = rustix::fs::fadvise(file, 0, None, Advice::DontNeed);
+}
+
 /// Reserves blocks behind a file's end. It is only a hint, since the append reports a disk that is full.
 ///
 /// Only on ext4, which otherwise accounts for every appended block by itself, and never from the last tenth of a

@@ -159,7 +159,8 @@ impl File for RealFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.0.sync_data()
+        // Linux keeps the bytes that it has failed to write in its cache. The next recovery would take them for intact.
+        self.0.sync_data().inspect_err(|_| klamm_system::forget_cached(&self.0))
     }
 
     fn is_cached(&self, position: u64, length: usize) -> bool {

@@ -132,7 +132,7 @@ fn restore_log(
         // Loading the folder fails for this reason too, and the records are not lost meanwhile.
         Err(error) if error.is_damage() => None,
         read => match read? {
-            Some(metadata) => Some(metadata.topic_id),
+            Some(metadata) => Some(metadata.topic_id).filter(|id| !id.is_zero()),
             None if disk.metadata(folder).is_ok() => None,
             None => return Ok(None),
         },
