@@ -6,8 +6,9 @@ use std::time::Duration;
 use klamm_client::{Consumer, Event, IsolationLevel, OffsetSpec, Records, StartAt, TopicPartition};
 use tokio::time::{Instant, timeout_at};
 
+use super::phases::eventually_copied;
 use super::producers::WITNESS;
-use super::{Workload, eventually, partitions, writers};
+use super::{Workload, partitions, writers};
 use crate::check::{Stamp, Visible};
 
 /// Reads until the workload stops.
@@ -24,7 +25,7 @@ pub(super) async fn run(workload: Workload) {
 /// The check that still fails long after the last misfortune.
 pub(super) async fn audit(workload: &Workload) -> Result<(), String> {
     let mut reader = Reader::open(workload)?;
-    eventually(workload, async || {
+    eventually_copied(workload, async || {
         reader.read_for(500).await;
         reader.check_at_end().await?;
         workload.checks.transactions().check_whole()?;

@@ -14,6 +14,8 @@ use crate::suite::Suite;
 /// How long a cluster may take to become well, and how often that is checked.
 const RECOVERY: Duration = Duration::from_secs(60);
 const RECOVERY_PAUSE: Duration = Duration::from_millis(500);
+/// The time for 450 transactions of 0.4 s.
+const RELAYED_COPYING: Duration = Duration::from_secs(180);
 /// How long clients may take to leave a node that is cut off: several time-outs of requests and sessions.
 const STRANDED_PATIENCE: Duration = Duration::from_secs(30);
 
@@ -135,9 +137,26 @@ impl Workload {
 /// Repeats a check until it passes. Returns its last error if the time for a recovery is over.
 pub(super) async fn eventually(
     workload: &Workload,
+    check: impl AsyncFnMut() -> Result<(), String>,
+) -> Result<(), String> {
+    within(RECOVERY, workload, check).await
+}
+
+/// The same for the copies of all input. A copier has a transaction for each batch that is left, and on relayed topics
+/// that takes two beats.
+pub(super) async fn eventually_copied(
+    workload: &Workload,
+    check: impl AsyncFnMut() -> Result<(), String>,
+) -> Result<(), String> {
+    within(if workload.is_relayed { RELAYED_COPYING } else { RECOVERY }, workload, check).await
+}
+
+async fn within(
+    time: Duration,
+    workload: &Workload,
     mut check: impl AsyncFnMut() -> Result<(), String>,
 ) -> Result<(), String> {
-    let deadline = Instant::now() + RECOVERY;
+    let deadline = Instant::now() + time;
     while let Err(wrong) = check().await {
         if Instant::now() >= deadline {
             return Err(format!("long after the last misfortune: {wrong}"));
