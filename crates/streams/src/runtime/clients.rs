@@ -131,10 +131,6 @@ impl StreamsConfig {
         let patience_ms = i32::try_from(self.task_timeout.as_millis()).unwrap_or(i32::MAX);
         config.delivery_timeout_ms = config.delivery_timeout_ms.max(patience_ms.into());
         self.apply(&["producer."], |name, value| config.set(name, value))?;
-        if !config.is_rack_aware() {
-            // The application's `client.rack` is meant for its consumers, and a producer would warn of it.
-            config.set("client.rack", "")?;
-        }
         config.client.client_id = format!("{thread}-producer");
         config.transactional_id = self.is_exactly_once().then(|| transactional_id.to_owned());
         Ok(config)
