@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use klamm_metadata::{MetadataDelta, MetadataImage};
 use tokio::sync::mpsc;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 
 use super::driver::Publisher;
 use crate::limits::UNOPENED_RETRY_MS;
@@ -31,14 +31,18 @@ pub(super) async fn publish_all(
 ) {
     let mut published: Option<Arc<MetadataImage>> = None;
     let mut waiting = Vec::new();
+    // Answers without an image try nothing again, so they must not put the next attempt off.
+    let next_attempt = || Instant::now() + Duration::from_millis(UNOPENED_RETRY_MS);
+    let mut retry_at = next_attempt();
     loop {
         let receiving = publications.recv_many(&mut waiting, usize::MAX);
         let count = match published.clone().filter(|_| publisher.is_unfinished()) {
             None => receiving.await,
-            Some(image) => match timeout(Duration::from_millis(UNOPENED_RETRY_MS), receiving).await {
+            Some(image) => match timeout_at(retry_at, receiving).await {
                 Ok(count) => count,
                 Err(_) => {
                     publisher.publish(image, Some(MetadataDelta::default())).await;
+                    retry_at = next_attempt();
                     continue;
                 }
             },
@@ -53,6 +57,7 @@ pub(super) async fn publish_all(
             if let Some((image, delta)) = image {
                 published = Some(image.clone());
                 publisher.publish(image, delta).await;
+                retry_at = next_attempt();
             }
             answers.into_iter().for_each(|answer| answer());
         }
