@@ -12,7 +12,7 @@ use crate::connections::listener::ConnectionPermit;
 use crate::environment::Place;
 use crate::security::peer::{ListenerRole, Peer};
 
-/// Where a connection is served.
+/// The thread that serves a connection.
 pub(super) struct Seat {
     pub(super) _permit: ConnectionPermit,
     /// Its number among those of its listener, which spreads them over the workers.

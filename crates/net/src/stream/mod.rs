@@ -70,7 +70,7 @@ impl Stream {
     /// Has the current thread's runtime watch the socket, in place of the one that has done so until now.
     ///
     /// # Errors
-    /// Those of the runtimes' pollers, or if the connection is being cut. It is closed then.
+    /// A runtime's poller may fail, or a cut may be under way. The connection is closed then.
     pub fn move_to_this_thread(&mut self) -> io::Result<()> {
         if let Stream::Tls(stream) = self {
             return stream.transport.move_to_this_thread();

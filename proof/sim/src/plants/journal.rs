@@ -9,7 +9,7 @@ use super::{Plant, Plants};
 use crate::check::read_file;
 use crate::journal::{self, FOLDER_AT, GENERATION, Kind, TOPIC_ID_BYTES};
 
-/// What a process needs to change the entries that it writes.
+/// The state with which a process changes the entries that it writes.
 #[derive(Debug, Default)]
 pub(crate) struct Forgery {
     /// By file and position: the checksum of the entry that ends there.

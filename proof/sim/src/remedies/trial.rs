@@ -53,7 +53,7 @@ pub(super) struct Trial {
 pub(super) struct Score {
     /// The seconds in which partitions took writes with `acks=all`.
     pub(super) served_seconds: usize,
-    /// Those of them that came before the time of the second fault.
+    /// The served seconds before the time of the second fault.
     pub(super) early_seconds: usize,
     /// The smallest ISR at the end of the fault.
     pub(super) copies: usize,

@@ -25,7 +25,7 @@ struct Queue {
     waiting: Vec<(Weak<Partition>, Asker)>,
 }
 
-/// The one who has asked for a flush.
+/// The caller that has asked for a flush.
 pub(super) enum Asker {
     /// [`Partition::start_flush`].
     Partition,
