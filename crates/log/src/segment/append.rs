@@ -43,11 +43,26 @@ impl Appender {
 
     /// Reserves more blocks if another append of `bytes` at `size` would go beyond the reserved ones.
     fn reserve_ahead(&mut self, file: &dyn disk::File, size: u64, bytes: u64, config: &LogConfig) {
-        if self.reserved_to < (size + bytes).min(config.segment_bytes) {
-            self.reserved_to = (size + (size / 8).min(RESERVED_BYTES_MAX)).min(config.segment_bytes);
-            file.reserve(size, self.reserved_to.saturating_sub(size));
+        // The last part of a segment is not reserved, so that a full one has no blocks to free. On a volume that
+        // discards freed blocks, that would hold the appending thread behind all writes to the device.
+        let limit = config.segment_bytes - step_at(config.segment_bytes);
+        if self.reserved_to < (size + bytes).min(limit) {
+            self.reserved_to = (size + step_at(size)).min(limit);
+            if self.reserved_to > size {
+                file.reserve(size, self.reserved_to - size);
+            }
         }
     }
+
+    /// Whether blocks may be reserved behind `size`. A segment that was only opened may have some from before a crash.
+    fn may_have_blocks_behind(&self, size: u64) -> bool {
+        self.reserved_to == 0 || self.reserved_to > size
+    }
+}
+
+/// Returns the bytes that a segment of this size reserves at once.
+fn step_at(size: u64) -> u64 {
+    (size / 8).min(RESERVED_BYTES_MAX)
 }
 
 impl Segment {
@@ -176,8 +191,9 @@ impl Segment {
             let largest = self.max_timestamp()?;
             self.time_index.append(largest)?;
         }
-        // This also frees reserved blocks, including those from before a crash.
-        if appender.has_unclean_tail || self.reserves_blocks() {
+        // This also frees reserved blocks.
+        if appender.has_unclean_tail || self.reserves_blocks() && appender.may_have_blocks_behind(self.size())
+        {
             self.log.set_size(self.size())?;
             appender.has_unclean_tail = false;
         }

@@ -169,3 +169,21 @@ fn reserved_blocks_never_show_in_the_length_and_are_freed_by_the_close() {
     log.close(true).unwrap();
     assert!(file().blocks() * 512 < log.size() + (256 << 10), "{:?}", file());
 }
+
+#[test]
+fn a_segment_that_is_nearly_full_has_no_blocks_to_free_at_its_roll() {
+    use std::os::unix::fs::MetadataExt;
+    const SEGMENT_BYTES: u64 = 16 << 20;
+    let folder = tempfile::tempdir().unwrap();
+    let mut opening = opening(folder.path());
+    Arc::make_mut(&mut opening.config).segment_bytes = SEGMENT_BYTES;
+    let (log, _) = crate::support::open_real(opening);
+    // The next batch would not fit, and a megabyte of the segment stays unused.
+    let batches = [batch(0, &[&"v".repeat(1 << 20)])];
+    for _ in 0..15 {
+        log.append_as_leader(&batches, LeaderAppend::client(0, 0)).unwrap();
+    }
+    let file = std::fs::metadata(folder.path().join("00000000000000000000.log")).unwrap();
+    assert_eq!(file.len(), log.size());
+    assert!(file.blocks() * 512 < log.size() + (256 << 10), "{file:?}");
+}
