@@ -286,6 +286,11 @@ impl Fetch {
                 }
                 fetched
             }
+            // franz-go goes to the leader that an answer names only with this code. Otherwise it asks for metadata,
+            // and waits five seconds if that broker has not heard of the new leader yet.
+            Reader::Consumer { .. } if self.is_led_elsewhere(&fetched) && self.peer.is_franz_go() => {
+                FetchedPartition { error_code: ErrorCode::NOT_LEADER_OR_FOLLOWER, ..fetched }
+            }
             Reader::Consumer { .. } if !fetched.is_urgent() => {
                 let nearby = self.nearby.as_ref();
                 match nearby.and_then(|nearby| {
@@ -302,6 +307,14 @@ impl Fetch {
             }
             _ => fetched,
         }
+    }
+
+    /// Whether the reader's leader epoch is outdated, and another broker leads now.
+    fn is_led_elsewhere(&self, fetched: &FetchedPartition) -> bool {
+        let is_other =
+            |leader: &LeaderIdAndEpoch| leader.leader_id >= 0 && leader.leader_id != self.broker.node_id();
+        fetched.error_code == ErrorCode::FENCED_LEADER_EPOCH
+            && fetched.current_leader.as_ref().is_some_and(is_other)
     }
 
     /// Returns the offset from which the relay withholds a partition's records.

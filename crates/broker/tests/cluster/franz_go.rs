@@ -5,10 +5,12 @@ use std::net::TcpStream;
 
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
+use klamm_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use klamm_protocol::messages::metadata_request::MetadataRequestTopic;
-use klamm_protocol::messages::{CreateTopicsRequest, MetadataRequest};
+use klamm_protocol::messages::{CreateTopicsRequest, FetchRequest, MetadataRequest};
 
 use crate::cluster::nodes::{Cluster, Role, eventually, receive, send};
+use crate::cluster::replicated::Replicated;
 
 const LONG_SESSION: &str = "broker.session.timeout.ms=600000";
 
@@ -93,4 +95,29 @@ fn a_broker_that_is_cut_off_resets_the_connection_of_franz_go_and_answers_others
         let answer = receive::<MetadataRequest<'_>>(&mut asking(&cluster, 1, software, topics), 12);
         assert_eq!((answer.brokers.len(), answer.topics.len()), (1, topics.len()));
     }
+}
+
+#[test]
+fn a_fetch_with_an_old_leader_epoch_sends_franz_go_to_the_new_leader() {
+    let mut topic = Replicated::new("1");
+    let old_leader = topic.leader(1);
+    let witness = old_leader % 3 + 1;
+    topic.cluster.stop(old_leader);
+    let others = Vec::from_iter((1..=3).filter(|id| *id != old_leader));
+    eventually("both know the successor", || others.iter().all(|id| others.contains(&topic.leader(*id))));
+    let leader = topic.leader(witness);
+    let follower = others.into_iter().find(|id| *id != leader).unwrap();
+    let topic_id = topic.cluster.metadata(witness).topics[0].topic_id;
+    let fetch = |from, software| {
+        let partitions = vec![FetchPartition { current_leader_epoch: 0, ..Default::default() }];
+        let topics = vec![FetchTopic { topic_id, partitions, ..Default::default() }];
+        let mut stream = topic.cluster.connect_as(from, software);
+        send(&mut stream, &FetchRequest { topics, ..Default::default() }, 16);
+        let response = receive::<FetchRequest<'_>>(&mut stream, 16);
+        let answer = &response.responses[0].partitions[0];
+        (answer.error_code, answer.current_leader.leader_id, response.node_endpoints[0].node_id)
+    };
+    assert_eq!(fetch(follower, "kgo"), (ErrorCode::NOT_LEADER_OR_FOLLOWER, leader, leader));
+    assert_eq!(fetch(leader, "kgo"), (ErrorCode::FENCED_LEADER_EPOCH, leader, leader));
+    assert_eq!(fetch(follower, "apache-kafka-java"), (ErrorCode::FENCED_LEADER_EPOCH, leader, leader));
 }
