@@ -3,12 +3,16 @@
 //!
 //! All of it waits on the disk, and so runs on helper threads, one piece of work at a time.
 
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use klamm_log::{Cleanable, CompactionError, LogDirs};
+use klamm_log::{Cleanable, CompactionError, Log, LogDirs};
+use klamm_replica::FetchKey;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
 
 use crate::environment::Place;
 use crate::replicas::Replicas;
@@ -121,17 +125,36 @@ pub(crate) fn start(replicas: &Arc<Replicas>, metadata_dirs: Option<Arc<LogDirs>
     replicas.node().environment().spawn(Place::Control, move || store_followers_log_starts(storing));
 }
 
+/// The logs whose start a follower has moved, and that are not in a checkpoint yet.
+#[derive(Default)]
+pub(super) struct MovedLogStarts {
+    logs: Mutex<BTreeMap<FetchKey, Arc<Log>>>,
+    added: Notify,
+}
+
+impl MovedLogStarts {
+    pub(super) fn note(&self, partition: &Partition) {
+        self.logs.lock().insert(key_of(partition), partition.log().clone());
+        self.added.notify_one();
+    }
+}
+
 /// Writes the log starts down as soon as a follower has moved one, so that deleted records stay deleted if it leads
 /// after a crash.
 async fn store_followers_log_starts(replicas: Arc<Replicas>) {
     loop {
-        replicas.log_start_moved.notified().await;
+        replicas.moved_log_starts.added.notified().await;
         let storing = replicas.clone();
         let store = move || {
-            let logs: Vec<_> =
-                storing.hosted().partitions().map(|partition| partition.log().clone()).collect();
-            if let Err(error) = storing.log_dirs().checkpoint_starts_of(&logs) {
+            let moved = std::mem::take(&mut *storing.moved_log_starts.logs.lock());
+            if let Err(error) =
+                storing.log_dirs().checkpoint_starts_of(&Vec::from_iter(moved.values().cloned()))
+            {
                 storing.note_storage_error(&error);
+                // A full disk may have room by the next time.
+                let mut logs = storing.moved_log_starts.logs.lock();
+                let newer = std::mem::replace(&mut *logs, moved);
+                logs.extend(newer);
             }
         };
         if replicas.node().environment().blocking(store).await.is_err() {

@@ -23,7 +23,6 @@ use klamm_log::remote::RemoteStore;
 use klamm_metadata::{MetadataDelta, MetadataImage};
 use klamm_replica::{FetchSessions, Position};
 use parking_lot::{Mutex, MutexGuard};
-use tokio::sync::Notify;
 
 use self::directory_assignments::DirectoryAssignments;
 use self::gathering::Gathering;
@@ -60,8 +59,7 @@ pub(crate) struct Replicas {
     offline_directories: OfflineDirectories,
     start_from_tier: Option<StartFromTier>,
     relay: Option<Arc<Relay>>,
-    /// Notified when a follower's log start has moved.
-    log_start_moved: Notify,
+    moved_log_starts: log_maintenance::MovedLogStarts,
     topic_traffic: TopicTraffic,
     counts: ReplicaCounts,
 }
@@ -123,7 +121,7 @@ impl Replicas {
             offline_directories: OfflineDirectories::default(),
             start_from_tier,
             relay,
-            log_start_moved: Notify::new(),
+            moved_log_starts: Default::default(),
             topic_traffic: TopicTraffic::default(),
             counts: ReplicaCounts { cleaner_ran_ms, ..ReplicaCounts::default() },
         }

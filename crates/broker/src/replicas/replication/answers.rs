@@ -93,7 +93,7 @@ pub(super) fn take(
         let log_start_offset = known.partition.log_start_offset();
         let taken = take_one(&known.partition, asked, data);
         if known.partition.log_start_offset() > log_start_offset {
-            replicas.log_start_moved.notify_one();
+            replicas.moved_log_starts.note(&known.partition);
         }
         match taken {
             Ok(None) => {
