@@ -23,7 +23,7 @@ use super::error::{Context, Error};
 use super::fetch_session::{Cursor, FetchSession};
 use super::limits::{APPENDS_IN_FLIGHT_MAX, CONCURRENCY_MAX};
 use super::plan::Removals;
-use super::progress::{Copied, Route};
+use super::progress::{Copied, Route, Sighting};
 use super::reader::Reader;
 use super::site::{Place, Site};
 
@@ -110,6 +110,8 @@ struct Lane<'m> {
     mirror: &'m Mirror,
     source: BrokerConnection,
     target: BrokerConnection,
+    /// That of the present session.
+    seen: Sighting,
 }
 
 /// The appends that follow from one fetch.
@@ -136,16 +138,16 @@ impl<'m> Lane<'m> {
             connect(&mirror.source, &routes[0].source).await?,
             connect(&mirror.target, &routes[0].copy).await?,
         );
-        let lane = Self { mirror, source, target };
+        let mut lane = Self { mirror, source, target, seen: Sighting::default() };
         loop {
-            let asked_ms = mirror.now_ms();
+            // The partitions of the last session keep their time until they are aligned again.
+            lane.seen = Sighting::at(mirror.now_ms());
             let cursors = lane.align(&due).await?;
             if !cursors.is_empty() {
                 let (connection, rack) =
                     reader.choose(&mirror.source, (routes[0].source.leader, &lane.source)).await;
                 let session = FetchSession::new(cursors, reader.session_id, removals);
-                let unseen_since_ms = reader.reads_follower().then_some(asked_ms);
-                session.routes().for_each(|route| mirror.progress.begin_session(route, unseen_since_ms));
+                session.routes().for_each(|route| mirror.progress.begin_session(route, &lane.seen));
                 let until = mirror.progress.next_retry(routes).into_iter().chain(reader.session_end()).min();
                 lane.pump(session, (&connection, &rack), until, reader).await?;
             }
@@ -296,7 +298,7 @@ impl<'m> Lane<'m> {
         let (mirror, now_ms) = (self.mirror, self.mirror.now_ms());
         let mut round = Round::default();
         if !is_follower {
-            mirror.progress.saw_source(now_ms);
+            self.seen.renew(now_ms);
         }
         for data in &response.partitions {
             let too_old = || {

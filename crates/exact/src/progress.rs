@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use klamm_client::{GroupOffset, TopicPartition};
@@ -38,6 +39,30 @@ pub(super) struct Copied {
     pub(super) max_timestamp: Option<i64>,
 }
 
+/// The last time at which the source's leader told the ends of some partitions. Those of a fetch session share one,
+/// since its answers leave out the partitions that have not changed.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Sighting(Arc<AtomicI64>);
+
+impl Sighting {
+    pub(super) fn at(ms: i64) -> Self {
+        Self(Arc::new(AtomicI64::new(ms)))
+    }
+
+    pub(super) fn renew(&self, now_ms: i64) {
+        self.0.store(now_ms, Ordering::Relaxed);
+    }
+
+    fn ms(&self) -> i64 {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    /// Keeps the present time, whatever the other partitions hear.
+    fn detach(&mut self) {
+        *self = Self::at(self.ms());
+    }
+}
+
 #[derive(Debug, Clone, Default)]
 pub(super) struct Standing {
     /// The committed end of the copy; `None` unless it was found to agree with the source.
@@ -45,9 +70,7 @@ pub(super) struct Standing {
     pub(super) source_end_offset: Option<i64>,
     pub(super) is_diverged: bool,
     pub(super) problem: Option<String>,
-    /// The last time at which the leader told its end, while it is not being read: a follower is, or the partition
-    /// fails. The answers for other partitions say nothing about this one then.
-    unseen_since_ms: Option<i64>,
+    seen: Sighting,
     /// Whether the source's log cannot have been truncated since it was compared.
     is_verified: bool,
     failures: u32,
@@ -58,20 +81,13 @@ pub(super) struct Standing {
 pub(super) struct Progress {
     flow: String,
     partitions: Mutex<BTreeMap<TopicPartition, (Route, Standing)>>,
-    /// When the source last answered a fetch.
-    source_seen_ms: AtomicI64,
     /// Failures of topics and of whole tasks, by their subject, and how often in a row.
     problems: Mutex<BTreeMap<String, (String, u32)>>,
 }
 
 impl Progress {
     pub(super) fn new(flow: String) -> Self {
-        Self {
-            flow,
-            partitions: Mutex::default(),
-            source_seen_ms: AtomicI64::new(0),
-            problems: Mutex::default(),
-        }
+        Self { flow, partitions: Mutex::default(), problems: Mutex::default() }
     }
 
     /// Replaces the routes. A partition with a new route is compared anew.
@@ -81,10 +97,9 @@ impl Progress {
         for route in routes {
             let standing = match old.remove(route.name()) {
                 Some((known, standing)) if known == *route => standing,
-                Some((known, Standing { end_offset, source_end_offset, unseen_since_ms, .. })) => {
+                Some((known, Standing { end_offset, source_end_offset, seen, .. })) => {
                     let log = |route: &Route| (route.copy.topic_id, route.copy.mirror_epoch);
-                    let kept =
-                        Standing { end_offset, source_end_offset, unseen_since_ms, ..Standing::default() };
+                    let kept = Standing { end_offset, source_end_offset, seen, ..Standing::default() };
                     if log(&known) == log(route) { kept } else { Standing::default() }
                 }
                 None => Standing::default(),
@@ -122,21 +137,15 @@ impl Progress {
         self.with(route, |it| (it.end_offset, it.is_verified, it.retry_at) = (Some(end_offset), true, None));
     }
 
-    pub(super) fn saw_source(&self, now_ms: i64) {
-        self.source_seen_ms.store(now_ms, Ordering::Relaxed);
-    }
-
     pub(super) fn saw_source_end(&self, route: &Route, end_offset: i64, now_ms: i64) {
-        self.saw_source(now_ms);
         self.with(route, |it| {
-            (it.source_end_offset, it.unseen_since_ms) =
-                (Some(end_offset), it.unseen_since_ms.and(Some(now_ms)))
+            it.source_end_offset = Some(end_offset);
+            it.seen.renew(now_ms);
         });
     }
 
-    /// The time is `None` for a session with the leader.
-    pub(super) fn begin_session(&self, route: &Route, unseen_since_ms: Option<i64>) {
-        self.with(route, |it| it.unseen_since_ms = unseen_since_ms);
+    pub(super) fn begin_session(&self, route: &Route, seen: &Sighting) {
+        self.with(route, |it| it.seen = seen.clone());
     }
 
     /// A follower may be behind, so its end only raises the one that is known.
@@ -166,7 +175,7 @@ impl Progress {
     pub(super) fn failed(&self, route: &Route, error: &Error) -> bool {
         let pause = |it: &mut Standing| {
             it.is_verified = false;
-            it.unseen_since_ms.get_or_insert(self.source_seen_ms.load(Ordering::Relaxed));
+            it.seen.detach();
             it.retry_at =
                 Some(Instant::now() + (RETRY_PAUSE_MIN * (1 << it.failures.min(10))).min(RETRY_PAUSE_MAX));
             it.failures = it.failures.saturating_add(1);
@@ -185,7 +194,7 @@ impl Progress {
         );
         tracing::warn!("{}: {} has {problem}", self.flow, route.name());
         self.with(route, |it| {
-            it.unseen_since_ms.get_or_insert(self.source_seen_ms.load(Ordering::Relaxed));
+            it.seen.detach();
             (it.is_diverged, it.end_offset, it.retry_at, it.problem) = (true, None, None, Some(problem))
         });
     }
@@ -221,6 +230,13 @@ impl Progress {
     }
 }
 
+/// Returns the time that holds for all partitions without a problem. If there are none, it is the latest of the others.
+fn shared_time(all: &[(Route, Standing)]) -> Option<i64> {
+    let known = || all.iter().map(|(_, standing)| standing).filter(|it| it.source_end_offset.is_some());
+    let oldest_ms = known().filter(|it| it.problem.is_none()).map(|it| it.seen.ms()).min();
+    oldest_ms.or_else(|| known().map(|it| it.seen.ms()).max())
+}
+
 impl Mirror {
     pub(super) async fn record_progress(&self) -> Infallible {
         let mut recorded_ms = 0;
@@ -243,14 +259,12 @@ impl Mirror {
         recorded: &mut BTreeMap<TopicPartition, (i64, Option<i64>, String)>,
         recorded_ms: &mut i64,
     ) -> Result<(), Error> {
-        let latest_ms = self.progress.source_seen_ms.load(Ordering::Relaxed);
         let all = self.progress.all();
-        let well = all.iter().filter(|(_, it)| it.problem.is_none() && it.source_end_offset.is_some());
-        let seen_ms = well.filter_map(|(_, it)| it.unseen_since_ms).fold(latest_ms, i64::min);
+        let Some(seen_ms) = shared_time(&all) else { return Ok(()) };
         let (mut commits, mut changes, mut has_time) = (Vec::new(), Vec::new(), false);
         for (route, standing) in all {
             let Some(source_end) = standing.source_end_offset else { continue };
-            let own_ms = standing.unseen_since_ms.filter(|_| standing.problem.is_some());
+            let own_ms = standing.problem.is_some().then(|| standing.seen.ms());
             let problem: String =
                 standing.problem.unwrap_or_default().chars().take(PROBLEM_CHARS_MAX).collect();
             let entry = (standing.end_offset.unwrap_or(0), own_ms, format!("{source_end} {problem}"));

@@ -17,6 +17,8 @@ from zones.cluster import BOOTSTRAP, CLIENT_PORT, REPLICATION_PORT, Changes, Clu
 TOPIC = "orders"
 # The mirror reads this topic from its leader, and so keeps hearing from the source.
 OTHER_TOPIC = "near"
+# Only the broker of zone 3 has this topic.
+FAR_TOPIC = "far"
 TARGET = "10.0.0.1:7092"
 EARLY, LATE = ["a", "b"], ["c", "d", "e"]
 # The mirror records its progress so often after the late records, before the source is lost.
@@ -111,3 +113,20 @@ class StalledFollower(unittest.TestCase):
         # The report either counts the lost records, or says that it knows nothing of the time when they were written.
         is_counted = len(values(TARGET, TOPIC)) + report["lost_offsets"] >= len(EARLY + LATE)
         self.assertTrue(is_counted or source_seen < other_written, report)
+
+    def test_a_promotion_without_the_source_owns_up_to_a_leader_that_fell_silent_before_the_others(self):
+        self.cluster.klamm("topic", "create", FAR_TOPIC, "--replica-assignment", "3")
+        write(BOOTSTRAP, FAR_TOPIC, EARLY)
+        self.wait_until_recorded(FAR_TOPIC, len(EARLY))
+        self.drop(self.cluster.zones[3].host, CLIENT_PORT)
+        # An answer may still be on its way.
+        time.sleep(1)
+        fell_silent = time.time()
+        write(BOOTSTRAP, FAR_TOPIC, LATE)
+        # The mirror asks the leader of the topic that it reads from a follower only every five seconds.
+        time.sleep(7)
+        for zone in self.cluster.zones.values():
+            zone.node.end()
+        report = self.command("promote", "--force", "--yes")
+        self.assertEqual(values(TARGET, FAR_TOPIC), EARLY)
+        self.assertLess(time.time() - report["source_seen_ms_ago"] / 1000, fell_silent + 1, report)
