@@ -32,6 +32,7 @@ const LIMITS: Limits = Limits {
     fresh: Duration::from_secs(1),
     patience: Duration::from_millis(250),
     slow: Duration::from_secs(1),
+    remembered: Duration::from_secs(60),
     names_max: 4096,
     look_ups_max: 256,
 };
@@ -43,6 +44,8 @@ struct Limits {
     patience: Duration,
     /// A look-up that takes longer is logged, and the next one is not waited for.
     slow: Duration,
+    /// The trouble of a name's last look-up is reported for this long, since the name may never be asked for again.
+    remembered: Duration,
     names_max: usize,
     /// Each running look-up has a thread.
     look_ups_max: usize,
@@ -68,8 +71,8 @@ struct Name {
     /// Why the last look-up failed.
     failure: Option<Arc<io::Error>>,
     answered_at: Option<Instant>,
-    /// True if the last look-up was slow or failed.
-    is_troubled: bool,
+    /// What went wrong, if the last look-up was slow or the name servers failed.
+    trouble: Option<String>,
     running: Option<LookUp>,
 }
 
@@ -91,6 +94,12 @@ pub async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     let mut addresses = SYSTEM.addresses(host).await?;
     addresses.iter_mut().for_each(|address| address.set_port(port));
     Ok(addresses)
+}
+
+/// Returns a sentence for each name whose look-ups in this process are slow or fail. A name that does not exist is
+/// no fault of the name servers, and is left out.
+pub fn troubles() -> Vec<String> {
+    SYSTEM.troubles()
 }
 
 /// Returns whether a dial of this host waits for the look-up of its name.
@@ -127,6 +136,21 @@ impl Resolver {
         }
     }
 
+    fn troubles(&self) -> Vec<String> {
+        let trouble_of = |name: &Name| {
+            let waited = name.running.as_ref().map(|look_up| look_up.started_at.elapsed());
+            let unanswered = waited.filter(|waited| *waited > self.limits.slow);
+            let is_recent = name.answered_at.is_some_and(|at| at.elapsed() < self.limits.remembered);
+            let last = name.trouble.clone().filter(|_| is_recent);
+            last.or(unanswered.map(|waited| format!("has had no answer for {} ms", waited.as_millis())))
+        };
+        let names = self.names();
+        names
+            .iter()
+            .filter_map(|(host, name)| Some(format!("the look-up of {host} {}", trouble_of(name)?)))
+            .collect()
+    }
+
     fn is_looking_up(&self, host: &str) -> bool {
         self.names().get(host).is_some_and(|name| name.addresses.is_empty() && name.running.is_some())
     }
@@ -147,7 +171,7 @@ impl Resolver {
             return Some(Wait { look_up, limit: None });
         }
         let left = self.limits.patience.checked_sub(look_up.started_at.elapsed())?;
-        (!name.is_troubled).then_some(Wait { look_up, limit: Some(left) })
+        name.trouble.is_none().then_some(Wait { look_up, limit: Some(left) })
     }
 
     fn start(self: &Arc<Self>, names: &mut BTreeMap<String, Name>, host: &str) {
@@ -184,14 +208,15 @@ impl Resolver {
                 if error.kind() == io::ErrorKind::NotFound {
                     name.addresses.clear();
                 }
-                // Without an address the callers get the error, and report it themselves.
                 if let Some(kept) = name.addresses.first() {
                     trouble = Some(format!("failed ({error}), so its last address {} is kept", kept.ip()));
+                } else if error.kind() != io::ErrorKind::NotFound {
+                    trouble = Some(format!("failed ({error})"));
                 }
                 name.failure = Some(Arc::new(error));
             }
         }
-        let was_troubled = std::mem::replace(&mut name.is_troubled, trouble.is_some());
+        let was_troubled = std::mem::replace(&mut name.trouble, trouble.clone()).is_some();
         (name.running, name.answered_at) = (None, Some(Instant::now()));
         drop(names);
         if let Some(trouble) = trouble.filter(|_| !was_troubled) {
@@ -309,6 +334,24 @@ mod tests {
         assert_eq!(fixture.ask(HOST).unwrap(), "127.0.0.3");
         fixture.answer(HOST, Err(io::ErrorKind::NotFound)).await;
         assert_eq!(fixture.ask(HOST), None);
+    }
+
+    #[tokio::test]
+    async fn failing_name_servers_are_reported_and_a_name_that_is_gone_is_not() {
+        let fixture = Fixture::new(impatient());
+        let mut reported = Vec::new();
+        for answer in [
+            Err(io::ErrorKind::TimedOut),
+            Ok("127.0.0.2"),
+            Err(io::ErrorKind::TimedOut),
+            Err(io::ErrorKind::NotFound),
+        ] {
+            fixture.ask(HOST);
+            fixture.answer(HOST, answer).await;
+            reported.push(fixture.resolver.troubles().concat());
+        }
+        let kept = "the look-up of node.test failed (timed out), so its last address 127.0.0.2 is kept";
+        assert_eq!(reported, ["the look-up of node.test failed (timed out)", "", kept, ""]);
     }
 
     #[tokio::test]

@@ -15,6 +15,7 @@ use klamm_client::{
 use tokio::time::timeout;
 
 use crate::Operation;
+use crate::nodes::{self, Answer, Answers, Condition, Disk};
 
 /// Without an active controller, a broker keeps a question about the quorum waiting. An election takes less time.
 const QUORUM_ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
@@ -98,6 +99,21 @@ pub struct Findings {
     pub under_min_isr: Vec<TopicPartition>,
     /// Partitions with replicas out of sync, other than those that are on their way to a new place.
     pub under_replicated: Vec<TopicPartition>,
+    /// Disks that are full or silent, each with its broker. Only [`check`] asks for them.
+    pub stopped_disks: Vec<(i32, Disk)>,
+    /// Serving brokers that refused or failed to tell the state of their disks, each with the reason.
+    pub unchecked_brokers: Vec<(i32, String)>,
+}
+
+/// Returns what is wrong with a cluster in which at least `brokers` have to serve. Unlike a [`Picture`], it also asks
+/// each broker about its disks. The metadata does not show a full one if no leader can move, as when all share the fault.
+#[inline(never)]
+pub fn check(admin: &Admin, brokers: usize) -> Operation<'_, Findings> {
+    Box::pin(async move {
+        let mut findings = Picture::take(admin).await?.findings_expecting(brokers);
+        findings.note_disks(&nodes::conditions(admin).await?);
+        Ok(findings)
+    })
 }
 
 impl Picture {
@@ -206,6 +222,25 @@ pub fn lacks_replicas(topic: &Topic) -> bool {
 }
 
 impl Findings {
+    fn note_disks(&mut self, conditions: &Answers<Condition>) {
+        for (broker, answer) in conditions.iter().filter(|(broker, _)| !self.fenced.contains(broker)) {
+            match answer {
+                Answer::Known(condition) => {
+                    let stopped = condition
+                        .disks
+                        .iter()
+                        .filter(|disk| matches!(disk.state.as_str(), "full" | "silent"));
+                    self.stopped_disks.extend(stopped.map(|disk| (*broker, disk.clone())));
+                }
+                // Apache Kafka takes such a disk offline, which the metadata shows.
+                Answer::NotAvailable => {}
+                Answer::Denied | Answer::Failed(_) => {
+                    self.unchecked_brokers.extend(answer.why_unknown().map(|reason| (*broker, reason)));
+                }
+            }
+        }
+    }
+
     /// What is wrong, each as a few words; empty where all is well.
     pub fn problems(&self) -> Vec<String> {
         let mut problems = Vec::new();
@@ -231,6 +266,7 @@ impl Findings {
             "partition has replicas out of sync",
             "partitions have replicas out of sync",
         );
+        count(self.stopped_disks.len(), "disk is full or silent", "disks are full or silent");
         problems
     }
 }
@@ -403,6 +439,18 @@ mod tests {
     fn only_brokers_that_serve_count_towards_the_expected_ones() {
         let missing = |brokers| picture(Vec::new()).findings_expecting(brokers).missing_brokers;
         assert_eq!([0, 1, 2, 3].map(missing), [0, 0, 1, 2]);
+    }
+
+    #[test]
+    fn a_stopped_disk_is_a_problem_and_a_broker_that_does_not_tell_is_named() {
+        let disk = |state: &str| Disk { state: state.to_owned(), ..Disk::default() };
+        let condition = Condition { disks: vec![disk("nearly-full"), disk("full")], ..Condition::default() };
+        let silent = || Answer::Failed("it was silent".to_owned());
+        let answers = [Answer::Known(condition), silent(), silent(), Answer::Denied, Answer::NotAvailable];
+        let mut findings = Findings { has_quorum_leader: true, fenced: vec![2], ..Findings::default() };
+        findings.note_disks(&(1..).zip(answers).collect());
+        assert_eq!(findings.problems(), ["1 broker does not serve", "1 disk is full or silent"]);
+        assert_eq!(Vec::from_iter(findings.unchecked_brokers.iter().map(|(broker, _)| *broker)), [3, 4]);
     }
 
     #[test]

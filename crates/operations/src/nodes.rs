@@ -146,6 +146,9 @@ pub struct Condition {
     /// The folders of the replicas whose compaction has met a damaged batch.
     #[serde(default)]
     pub uncleanable: Vec<String>,
+    /// One sentence for each name whose look-ups are slow or fail.
+    #[serde(default)]
+    pub look_up_troubles: Vec<String>,
 }
 
 /// A client that takes producer ids from a broker.

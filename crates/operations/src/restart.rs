@@ -6,7 +6,7 @@ use klamm_client::{Admin, BrokerConnection, ConfigResource, ElectionType, TopicP
 use klamm_protocol::messages::ApiVersionsRequest;
 use tokio::time::{Instant, sleep};
 
-use crate::health::{Node, Picture};
+use crate::health::{self, Node, Picture};
 use crate::{Error, Operation};
 
 const LOOK: Duration = Duration::from_millis(500);
@@ -57,8 +57,8 @@ pub fn until_healthy<'a>(
     Box::pin(async move {
         let mut healthy_since = None;
         loop {
-            let problems = match Picture::take(admin).await {
-                Ok(picture) => picture.findings_expecting(brokers).problems(),
+            let problems = match health::check(admin, brokers).await {
+                Ok(findings) => findings.problems(),
                 // The node that was asked may be the one that restarts.
                 Err(error) => vec![error.to_string()],
             };

@@ -1,13 +1,13 @@
 //! `klamm cluster health`.
 
 use clap::Args;
-use klamm_client::{Admin, TopicPartition};
-use klamm_operations::health::{Findings, Picture};
-use klamm_operations::nodes::{self, Disk};
+use klamm_client::TopicPartition;
+use klamm_operations::health::{self, Findings};
+use klamm_operations::nodes::Disk;
 use serde_json::{Value, json};
 
 use crate::connection::Connection;
-use crate::failure::Failure;
+use crate::failure::{Failure, note};
 use crate::output::Output;
 
 const EXAMPLES: &str = "\
@@ -38,40 +38,26 @@ pub(crate) struct Health {
 impl Health {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
         let admin = self.connection.admin()?;
-        let findings = Picture::take(&admin).await?.findings_expecting(self.brokers.unwrap_or(0));
-        let (mut problems, disks) = (findings.problems(), stopped_disks(&admin).await?);
-        match disks.len() {
-            0 => {}
-            1 => problems.push("1 disk is full or silent".to_owned()),
-            count => problems.push(format!("{count} disks are full or silent")),
+        let findings = health::check(&admin, self.brokers.unwrap_or(0)).await?;
+        let problems = findings.problems();
+        for (broker, reason) in &findings.unchecked_brokers {
+            note(&format!("the disks of broker {broker} are not checked, because it {reason}"));
         }
         let mut output = Output::stdout();
         if self.json {
-            output.json(&as_json(&findings, &disks, problems.is_empty()))?;
+            output.json(&as_json(&findings, problems.is_empty()))?;
         } else if problems.is_empty() {
             output.line("healthy")?;
         } else {
-            print(&mut output, &findings, &disks)?;
+            print(&mut output, &findings)?;
         }
         output.flush()?;
         if problems.is_empty() { Ok(()) } else { Err(Failure::new(problems.join(", "))) }
     }
 }
 
-/// Returns the disks that are full or silent, each with its broker. The metadata does not show them if no leader can
-/// move, as when all brokers share the fault.
-async fn stopped_disks(admin: &Admin) -> Result<Vec<(i32, Disk)>, Failure> {
-    let mut stopped = Vec::new();
-    for (broker, answer) in nodes::conditions(admin).await? {
-        let disks = answer.known().into_iter().flat_map(|condition| &condition.disks);
-        let disks = disks.filter(|disk| matches!(disk.state.as_str(), "full" | "silent"));
-        stopped.extend(disks.map(|disk| (broker, disk.clone())));
-    }
-    Ok(stopped)
-}
-
-fn print(output: &mut Output, findings: &Findings, disks: &[(i32, Disk)]) -> Result<(), Failure> {
-    for (broker, Disk { path, state, .. }) in disks {
+fn print(output: &mut Output, findings: &Findings) -> Result<(), Failure> {
+    for (broker, Disk { path, state, .. }) in &findings.stopped_disks {
         output.line(format!("{state} disk: {path} of broker {broker}"))?;
     }
     let brokers = |ids: &[i32]| ids.iter().map(ToString::to_string).collect::<Vec<_>>();
@@ -89,12 +75,13 @@ fn print(output: &mut Output, findings: &Findings, disks: &[(i32, Disk)]) -> Res
     found.map(|(name, items)| format!("{name}: {}", items.join(" "))).try_for_each(|line| output.line(line))
 }
 
-fn as_json(findings: &Findings, disks: &[(i32, Disk)], is_healthy: bool) -> Value {
+fn as_json(findings: &Findings, is_healthy: bool) -> Value {
     let list = |partitions: &[TopicPartition]| -> Value {
         let item = |p: &TopicPartition| json!({ "topic": *p.topic, "partition": p.partition });
         partitions.iter().map(item).collect()
     };
-    let disks = disks
+    let disks = findings
+        .stopped_disks
         .iter()
         .map(|(broker, disk)| json!({ "broker": broker, "path": disk.path, "state": disk.state }));
     json!({
@@ -107,5 +94,6 @@ fn as_json(findings: &Findings, disks: &[(i32, Disk)], is_healthy: bool) -> Valu
         "under_min_isr": list(&findings.under_min_isr),
         "under_replicated": list(&findings.under_replicated),
         "disks": Value::from_iter(disks),
+        "unchecked_brokers": Value::from_iter(findings.unchecked_brokers.iter().map(|(broker, _)| *broker)),
     })
 }

@@ -77,6 +77,7 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
             .run("klamm cluster events")
             .step(format!("fix the disk or the network of node {id}"))
         }));
+        report.findings.extend(judge_look_ups(*id, &condition.look_up_troubles));
         report.findings.extend(growth::judge_uncleanable(*id, &condition.uncleanable));
         report.findings.extend(condition.losses.iter().map(|loss| {
             Finding::new(Critical, "records-lost", format!("When node {id} started, {loss}"))
@@ -94,6 +95,14 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
     report.findings.extend(relay::judge(&known));
     report.findings.extend(judge_clocks(&conditions));
     Ok(report)
+}
+
+pub(super) fn judge_look_ups(id: i32, troubles: &[String]) -> Option<Finding> {
+    let what = format!("The name servers of node {id} are slow or fail: {}", troubles.first()?);
+    let finding = Finding::new(Warning, "look-ups-fail", what)
+        .because("The node keeps the addresses that it has. It cannot reach a node that moves, nor any after its own restart.")
+        .step(format!("check the name servers in /etc/resolv.conf of node {id}"));
+    Some(finding)
 }
 
 /// All nodes were asked at the same time, and have answered within a few seconds.

@@ -71,7 +71,7 @@ pub const CHECKS: [&str; 31] = [
 ];
 
 /// The type of [`CHECKS`] is released, so later checks stand here.
-const LATER_CHECKS: [&str; 18] = [
+const LATER_CHECKS: [&str; 19] = [
     "group-ahead",
     "broker-draining",
     "broker-maintenance",
@@ -90,6 +90,7 @@ const LATER_CHECKS: [&str; 18] = [
     "clocks-differ",
     "compaction-fails",
     "capture-gap",
+    "look-ups-fail",
 ];
 
 /// Returns the name of every check.
@@ -191,7 +192,9 @@ pub fn examine<'a>(admin: &'a Admin, options: &'a Options) -> Operation<'a, Repo
             ("the inboxes", Box::pin(schedules::examine(&patient))),
             ("the connectors", Box::pin(capture::examine(&patient))),
         ];
-        let patience = EXAMINATION_TIME_MAX.saturating_add(options.sample);
+        // Without a controller, the partitions and coordinators of a lost node get no successor that is worth waiting for.
+        let patience = if patient.picture.quorum.leader < 0 { ANSWER_TIME_MAX } else { EXAMINATION_TIME_MAX };
+        let patience = patience.saturating_add(options.sample);
         let subjects =
             subjects.map(|(name, examination)| async move { (name, timeout(patience, examination).await) });
         for (name, outcome) in join_all(subjects).await {

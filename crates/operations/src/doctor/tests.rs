@@ -107,6 +107,16 @@ fn a_partition_is_named_with_its_worst_fault_and_its_absent_brokers() {
 }
 
 #[test]
+fn failing_name_servers_are_one_finding_for_a_node() {
+    let troubles = ["a", "b"].map(|host| format!("the look-up of {host} took 5000 ms"));
+    assert_eq!(disks::judge_look_ups(2, &[]), None);
+    assert_eq!(
+        disks::judge_look_ups(2, &troubles).unwrap().what,
+        "The name servers of node 2 are slow or fail: the look-up of a took 5000 ms"
+    );
+}
+
+#[test]
 fn clocks_are_compared_with_each_other() {
     let judge = |times: [i64; 3]| {
         let answers = times.map(|at_ms| Answer::Known(Condition { at_ms, ..Condition::default() }));
