@@ -1,9 +1,11 @@
 //! Bytes through a TLS stream.
 
 use std::future::poll_fn;
+use std::sync::Arc;
 use std::task::{Context, Waker};
 
-use klamm_net::Outbound;
+use klamm_net::tls::{TlsAcceptor, TlsConnector};
+use klamm_net::{Outbound, Stream};
 
 use crate::{connect, usual};
 
@@ -30,4 +32,48 @@ async fn a_slow_reader_holds_the_writer_back_and_gets_every_byte() {
     };
     tokio::join!(send, receive);
     assert!(received == bytes);
+}
+
+async fn send(stream: &mut Stream, bytes: &[u8]) {
+    let mut outbound = Outbound::default();
+    outbound.push_bytes(bytes);
+    poll_fn(|cx| outbound.poll_send(stream, cx)).await.unwrap();
+}
+
+async fn receive(stream: &mut Stream, length: usize) -> Vec<u8> {
+    let (mut bytes, mut filled) = (vec![0; length], 0);
+    while filled < length {
+        let count = poll_fn(|cx| stream.poll_read(cx, &mut bytes[filled..])).await.unwrap();
+        assert!(count > 0, "the stream ends after {filled} bytes");
+        filled += count;
+    }
+    bytes
+}
+
+#[test]
+fn a_session_moves_to_another_runtime_with_the_bytes_that_it_has_not_handed_out() {
+    let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let (acceptor, connector) = (TlsAcceptor::new(&usual()).unwrap(), TlsConnector::new(&usual()).unwrap());
+    let first = runtime();
+    let (mut server, mut client) = first.block_on(async {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let near = tokio::net::TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let far = listener.accept().await.unwrap().0;
+        let (near, far) = (Stream::Tcp(Arc::new(near)), Stream::Tcp(Arc::new(far)));
+        let (server, client) = tokio::join!(acceptor.accept(far), connector.connect(near, "localhost"));
+        let (mut server, mut client) = (server.unwrap().0, client.unwrap());
+        send(&mut client, b"one record").await;
+        assert_eq!(receive(&mut server, 3).await, b"one");
+        (server, client)
+    });
+    let second = runtime();
+    second.block_on(async { server.move_to_this_thread().and(client.move_to_this_thread()) }).unwrap();
+    // A socket that still belonged to the first runtime would fail from here on.
+    drop(first);
+    second.block_on(async {
+        send(&mut client, b", and more").await;
+        assert_eq!(receive(&mut server, 17).await, b" record, and more");
+        send(&mut server, b"answer").await;
+        assert_eq!(receive(&mut client, 6).await, b"answer");
+    });
 }
