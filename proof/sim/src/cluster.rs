@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use klamm_broker::Observer;
-use klamm_log::disk::simulated::Crash;
+use klamm_log::disk::simulated::{Crash, Fault};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -56,6 +56,8 @@ struct Node {
     fall: (Crash, u64),
     /// Its disk was put right, and it has not started since.
     is_healed: bool,
+    /// Whether its disk has had I/O errors. Lack of room or of descriptors does not count.
+    has_broken_disk: bool,
     resume_at: Option<Instant>,
 }
 
@@ -95,6 +97,12 @@ impl Cluster {
     /// From now on disks break, or they do not in the whole run.
     pub(crate) fn expect_failures(&mut self, may_fail: bool) {
         self.may_fail = may_fail;
+    }
+
+    /// Has a node's disk fail with an I/O error.
+    pub(crate) fn break_disk(&mut self, node: usize, fault: Fault) {
+        self.nodes[node].has_broken_disk = true;
+        self.machine(node).disk.inject(fault);
     }
 
     /// The machines.
@@ -365,8 +373,8 @@ impl Cluster {
         Ok(true)
     }
 
-    /// Heals the world, and starts the nodes that are down. A running node is restarted only if a log directory
-    /// has gone offline, as an operator does after the repair. All else must come to itself.
+    /// Heals the world, and starts the nodes that are down. A running node is restarted only if an I/O error has taken
+    /// a log directory offline, since its disk has to be repaired. From all other faults it must recover by itself.
     pub(crate) async fn calm_down(&mut self) -> Result<(), String> {
         self.trace.note("no more misfortunes");
         self.heal();
@@ -377,6 +385,11 @@ impl Cluster {
         self.start_all().await?;
         for node in 0..self.nodes.len() {
             if self.observer(node).is_some_and(|observer| observer.has_offline_directory()) {
+                if !self.nodes[node].has_broken_disk {
+                    return Err(format!(
+                        "a log directory of node {node} is offline, though its disk had no I/O error"
+                    ));
+                }
                 self.kill(node, Crash::Process, Some(Cut::Reset), 0).await;
                 self.start_all().await?;
             }
@@ -414,7 +427,15 @@ impl Cluster {
 impl Node {
     fn new(machine: Machine) -> Self {
         let state = State::Down { until: None };
-        Self { machine, state, life: 0, fall: (Crash::Process, 0), is_healed: false, resume_at: None }
+        Self {
+            machine,
+            state,
+            life: 0,
+            fall: (Crash::Process, 0),
+            is_healed: false,
+            has_broken_disk: false,
+            resume_at: None,
+        }
     }
 
     /// When something is to be done with it.

@@ -100,11 +100,12 @@ fn main() -> ExitCode {
         let fitting = plants::ALL.iter().filter(|bug| fits(bug.shape));
         let fitting = fitting.filter(|bug| arguments.suite.is_none_or(|suite| suite == bug.suite));
         let verdicts = CleanVerdicts::default();
-        let found = fitting.map(|bug| find(&arguments, bug.plant, &verdicts));
-        // All are looked for, also behind one that is not found.
-        found.collect::<Vec<bool>>().into_iter().all(|is_found| is_found)
+        // The threads share the bugs and not the seeds, since the first seed finds most of them.
+        let bugs = Vec::from_iter(fitting);
+        let is_found = |index| find(&arguments, bugs[index as usize].plant, 1, &verdicts);
+        run_all(arguments.threads, 0..bugs.len() as u64, false, is_found).is_none()
     } else if let Some(plant) = arguments.plant {
-        find(&arguments, plant, &CleanVerdicts::default())
+        find(&arguments, plant, arguments.threads, &CleanVerdicts::default())
     } else if let Some(file) = &arguments.explore {
         explore(&arguments, file)
     } else if let Some(file) = &arguments.kept {
@@ -145,11 +146,11 @@ impl Arguments {
 type CleanVerdicts = Mutex<BTreeMap<String, bool>>;
 
 /// Looks for a planted bug with one seed after the other. A seed counts only if it passes without the bug.
-fn find(arguments: &Arguments, plant: Plant, verdicts: &CleanVerdicts) -> bool {
+fn find(arguments: &Arguments, plant: Plant, threads: usize, verdicts: &CleanVerdicts) -> bool {
     let (began, name) = (Instant::now(), plant.description().name);
     let findings = Mutex::new(BTreeMap::new());
     let violation = |scenario: &Scenario| simulate(scenario).recorded.violations.into_iter().next();
-    let failed = run_all(arguments, arguments.seeds(), true, |seed| {
+    let failed = run_all(threads, arguments.seeds(), true, |seed| {
         let scenario = arguments.scenario(seed, Some(plant));
         let Some(found) = violation(&scenario) else { return true };
         let (flags, clean) = (scenario.flags(), Scenario { plant: None, ..scenario });
@@ -174,7 +175,7 @@ fn find(arguments: &Arguments, plant: Plant, verdicts: &CleanVerdicts) -> bool {
 
 fn run_clean(arguments: &Arguments) -> bool {
     let began = Instant::now();
-    let failed = run_all(arguments, arguments.seeds(), false, |seed| {
+    let failed = run_all(arguments.threads, arguments.seeds(), false, |seed| {
         run(arguments, &arguments.scenario(seed, None)).is_some()
     });
     let seeds = arguments.seeds();
@@ -191,7 +192,7 @@ fn run_clean(arguments: &Arguments) -> bool {
 
 fn explore(arguments: &Arguments, file: &Path) -> bool {
     let explorer = Mutex::new(Explorer::default());
-    let failed = run_all(arguments, arguments.seeds(), false, |number| {
+    let failed = run_all(arguments.threads, arguments.seeds(), false, |number| {
         let scenario = explorer.lock().next(number);
         run(arguments, &scenario).map(|outcome| explorer.lock().note(&scenario, &outcome)).is_some()
     });
@@ -208,7 +209,7 @@ fn run_kept(arguments: &Arguments, file: &Path) -> bool {
     let parse = |line: &str| Arguments::parse_from(["klamm-sim"].into_iter().chain(line.split_whitespace()));
     let kept: Vec<_> = text.unwrap_or_default().lines().map(parse).collect();
     let explorer = Mutex::new(Explorer::default());
-    let failed = run_all(arguments, 0..kept.len() as u64, false, |line| {
+    let failed = run_all(arguments.threads, 0..kept.len() as u64, false, |line| {
         let flags = &kept[line as usize];
         let scenario = flags.scenario(flags.seeds().start, None);
         run(arguments, &scenario).map(|outcome| explorer.lock().note(&scenario, &outcome)).is_some()
@@ -219,7 +220,7 @@ fn run_kept(arguments: &Arguments, file: &Path) -> bool {
 
 /// Runs the seeds; returns the first for which `run` says no, and stops with it if `is_over_then`.
 fn run_all(
-    arguments: &Arguments,
+    threads: usize,
     seeds: Range<u64>,
     is_over_then: bool,
     run: impl Fn(u64) -> bool + Sync,
@@ -237,7 +238,7 @@ fn run_all(
             }
         }
     };
-    std::thread::scope(|scope| (0..arguments.threads.max(1)).for_each(|_| drop(scope.spawn(work))));
+    std::thread::scope(|scope| (0..threads.max(1)).for_each(|_| drop(scope.spawn(work))));
     Some(failed.into_inner()).filter(|seed| *seed != u64::MAX)
 }
 

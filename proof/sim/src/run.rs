@@ -298,14 +298,14 @@ impl Run {
             }
             Misfortune::IoError { node, operation, path } => {
                 let fault = Fault::once(operation, path, std::io::ErrorKind::Other);
-                self.cluster.machine(node).disk.inject(fault);
+                self.cluster.break_disk(node, fault);
             }
             Misfortune::DiskFails { node } => {
                 self.trace.note(format_args!("{} of node {node} is broken", LOG_DIRS[1]));
                 let path = format!("{}/", LOG_DIRS[1]);
                 for operation in [Operation::Write, Operation::Sync, Operation::Truncate, Operation::Name] {
                     let fault = Fault::always(operation, &path, std::io::ErrorKind::Other);
-                    self.cluster.machine(node).disk.inject(fault);
+                    self.cluster.break_disk(node, fault);
                 }
             }
             Misfortune::SlowDisk { node, delay_ms_max } => {
