@@ -138,7 +138,8 @@ pub(crate) fn all() -> Vec<Scenario> {
     all.extend([256, 16].map(retention::scenario));
     all.extend(requests::scenarios());
     all.extend(fetch::scenarios());
-    all.extend([latency::scenario(), end_to_end::scenario(), cold_reader::scenario(), flush::scenario()]);
+    all.extend(latency::scenarios());
+    all.extend([end_to_end::scenario(), cold_reader::scenario(), flush::scenario()]);
     all.extend(recompress::scenarios());
     all.extend([transactions::scenario(), rebalance::scenario()]);
     all.push(tls::scenario());
