@@ -73,6 +73,11 @@ impl LeaderEpochs {
         self.unsaved_from.is_none_or(|offset| offset >= end_offset)
     }
 
+    /// Notes that the checkpoint was removed, so that it is written again at the next chance.
+    pub(crate) fn note_checkpoint_gone(&mut self) {
+        self.note_change(0);
+    }
+
     fn note_change(&mut self, offset: i64) {
         self.unsaved_from = Some(self.unsaved_from.map_or(offset, |known| known.min(offset)));
     }

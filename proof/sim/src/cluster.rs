@@ -190,7 +190,9 @@ impl Cluster {
         let State::Up(running) = &self.nodes[index].state else { return };
         if let Some(reason) = running.server().failure() {
             self.trace.note(format_args!("node {index} cannot go on: {reason}"));
-            if !self.may_fail {
+            // A full metadata log may end a node. Only an I/O error may take a directory offline.
+            let is_needlessly_offline = reason.contains("offline") && !self.nodes[index].has_broken_disk;
+            if !self.may_fail || is_needlessly_offline {
                 self.trace.violation(format_args!("node {index} gives up, and no disk is broken: {reason}"));
             }
             self.stop(index, Some(FAILED_DOWN_MS));

@@ -91,7 +91,12 @@ impl ProcessDisk {
 
 impl Disk for ProcessDisk {
     fn open(&self, path: &Path, access: Access) -> io::Result<Box<dyn File>> {
-        let file = self.run("open", path, || self.disk.open(path, access))?;
+        let is_refused =
+            || access == Access::Create && self.health.refuses_new(path) && self.disk.metadata(path).is_err();
+        let file = self.run("open", path, || match is_refused() {
+            true => Err(io::ErrorKind::QuotaExceeded.into()),
+            false => self.disk.open(path, access),
+        })?;
         Ok(Box::new(ProcessFile { file, view: self.clone(), path: path.to_owned() }))
     }
 

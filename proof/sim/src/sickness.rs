@@ -33,7 +33,7 @@ pub(crate) const SETTINGS: [&str; 3] = [
 pub(crate) enum Sickness {
     NearlyFull,
     Full,
-    /// It shows free bytes and refuses the writes of partitions, as when a quota has run out.
+    /// It shows free bytes and refuses the writes and the new files of partitions, as when a quota has run out.
     Refusing,
     Slow,
     Frozen,
@@ -88,9 +88,15 @@ impl Health {
 
     /// Whether the disk refuses a write to this file.
     pub(crate) fn refuses(&self, path: &Path) -> bool {
-        let is_metadata = || path.parent().is_some_and(|folder| folder.ends_with("__cluster_metadata-0"));
         let is_growing = path.extension().is_some_and(|it| it == "log") || path.ends_with(".klamm-probe-new");
-        self.0.lock().0.is_some_and(Sickness::refuses_writes) && is_growing && !is_metadata()
+        self.0.lock().0.is_some_and(Sickness::refuses_writes) && is_growing && !is_metadata(path)
+    }
+
+    /// Whether the disk refuses to create this file.
+    pub(crate) fn refuses_new(&self, path: &Path) -> bool {
+        let is_of_partition =
+            path.parent().and_then(Path::parent).is_some_and(|above| above != Path::new("/"));
+        self.0.lock().0 == Some(Sickness::Refusing) && is_of_partition && !is_metadata(path)
     }
 
     /// Returns the room that the disk claims to have, as if another program had filled it.
@@ -116,6 +122,10 @@ impl Health {
             }))
         })
     }
+}
+
+fn is_metadata(path: &Path) -> bool {
+    path.parent().is_some_and(|folder| folder.ends_with("__cluster_metadata-0"))
 }
 
 /// Checks the partitions that existed `before` the sickness, with the metadata of a node that is well. Only a node

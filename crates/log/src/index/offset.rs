@@ -130,7 +130,13 @@ impl OffsetIndex {
     /// Forgets entries from `offset` on; the file is cut to what remains, also of zeros behind its entries.
     /// Readers must not use this index at the same time.
     pub(crate) fn truncate_to(&self, offset: i64) -> Result<(), StorageError> {
-        self.write()?;
+        match self.write() {
+            // A truncation must work on a full disk, and a missing entry only makes a look-up slower.
+            Err(error) if error.is_full() => {
+                self.entries.store(self.written.load(Ordering::Acquire), Ordering::Release)
+            }
+            written => written?,
+        }
         let (keep, _) = self.search(offset - 1, by_offset)?;
         self.entries.store(keep, Ordering::Release);
         self.written.store(keep, Ordering::Release);

@@ -105,7 +105,11 @@ impl TimeIndex {
     /// entries.
     pub(crate) fn truncate_to(&self, offset: i64) -> Result<(), StorageError> {
         self.with(|loaded| {
-            self.write_pending(loaded)?;
+            match self.write_pending(loaded) {
+                // As in the offset index.
+                Err(error) if error.is_full() => loaded.pending.clear(),
+                written => written?,
+            }
             let keep = partition_point(loaded.len(), |n| Ok(self.entry(loaded, n)?.offset < offset))?;
             loaded.last = keep.checked_sub(1).map(|n| self.entry(loaded, n)).transpose()?;
             loaded.written = keep;

@@ -12,6 +12,7 @@ use parking_lot::MutexGuard;
 
 use super::recover::ProducerLoader;
 use super::{Log, NO_GAP, State, floor};
+use crate::epochs::LEADER_EPOCH_CHECKPOINT;
 use crate::error::{COPY_FOR_TRUNCATION, StorageError};
 use crate::producers::ProducerStates;
 use crate::segment::{Appender, Segment, ShortenedCopy};
@@ -163,9 +164,22 @@ impl Log {
         // Both are synced now. After a power loss, epochs and snapshots of the removed records must
         // not come back and describe new ones.
         if epochs_changed {
-            self.save_epochs(true)?;
+            self.replace_saved_epochs()?;
         }
         self.home.sync_names()
+    }
+
+    /// Leaves no epoch of a removed record in the checkpoint. A full disk removes the file, and the next start takes
+    /// the epochs from the batches. That does not work for a tiered log, whose first batches may be gone.
+    fn replace_saved_epochs(&self) -> Result<(), StorageError> {
+        match self.save_epochs(true) {
+            Err(error) if error.is_full() && !self.config.load().is_tiered => {
+                self.epochs.write().note_checkpoint_gone();
+                self.home.name_changed();
+                self.home.remove_file(LEADER_EPOCH_CHECKPOINT)
+            }
+            saved => saved,
+        }
     }
 
     fn reload_producers(&self, state: &mut State, offset: i64, now_ms: i64) -> Result<(), StorageError> {
@@ -194,7 +208,11 @@ impl Log {
         let removed = self.segments.load_full();
         removed.iter().rev().try_for_each(|segment| segment.remove_files())?;
         let segment = Segment::empty(&self.home, offset);
-        segment.file().handle_or_create()?;
+        match segment.file().handle_or_create() {
+            // The first append creates it too. After a crash before that, the log is empty at an earlier offset.
+            Err(error) if error.is_full() => {}
+            created => drop(created?),
+        }
         self.segments.store(Arc::new(vec![Arc::new(segment)]));
         self.end_offset.store(offset, Ordering::Release);
         self.log_start_offset.store(log_start_offset, Ordering::Release);
@@ -204,7 +222,7 @@ impl Log {
         state.appender = Appender::new(now_ms);
         self.set_high_watermark_locked(state, offset);
         self.epochs.write().clear();
-        self.save_epochs(true)?;
+        self.replace_saved_epochs()?;
         self.home.sync_names()
     }
 }

@@ -271,3 +271,47 @@ fn only_committed_records_need_room_for_their_truncation() {
     assert!(log.truncate_to(3, 0).unwrap(), "the copy was made beforehand");
     assert_eq!(values(&log, 0).len(), 3);
 }
+
+/// Returns a log with an epoch for each of six records. Its epochs are saved, and its last index entries are not.
+fn without_room(operation: Operation) -> (SimulatedDisk, Log) {
+    let (disk, log) = new_log(LogConfig { index_interval_bytes: 50, ..LogConfig::default() });
+    for n in 0..6 {
+        log.append_as_leader(&[batch(n.into(), &["old"])], LeaderAppend { leader_epoch: n, ..LEADER })
+            .unwrap();
+    }
+    log.flush(6).unwrap();
+    for n in 6..9 {
+        log.append_as_leader(&[batch(n, &["old"])], LeaderAppend { leader_epoch: 5, ..LEADER }).unwrap();
+    }
+    for path in ["index", "checkpoint.tmp", "0020.log"] {
+        disk.inject(Fault::always(operation, path, io::ErrorKind::StorageFull));
+    }
+    (disk, log)
+}
+
+#[test]
+fn a_truncation_needs_no_room_for_indexes_and_epochs() {
+    let epochs = |log: &Log| log.epochs().iter().map(|epoch| epoch.epoch).collect::<Vec<_>>();
+    let (disk, log) = without_room(Operation::Write);
+    assert!(log.truncate_to(3, 0).unwrap());
+    assert_eq!((values(&log, 0).len(), epochs(&log)), (3, vec![0, 1, 2]));
+    // The epoch of this record is below those that the checkpoint had.
+    log.append_as_leader(&[batch(3, &["new", "new"])], LeaderAppend { leader_epoch: 2, ..LEADER }).unwrap();
+    log.check_invariants();
+    drop(log);
+    disk.heal();
+    let (log, _) = open_simulated(&disk, with(LogConfig::default()));
+    assert_eq!((values(&log, 0).len(), epochs(&log)), (5, vec![0, 1, 2]));
+}
+
+#[test]
+fn a_log_starts_over_on_a_disk_that_takes_no_new_file() {
+    let (disk, log) = without_room(Operation::Open);
+    log.truncate_fully_and_start_at(20, 20, 0).unwrap();
+    assert_eq!((log.log_start_offset(), log.log_end_offset(), log.epochs()), (20, 20, Vec::new()));
+    disk.heal();
+    append(&log, batch(20, &["new"])).unwrap();
+    log.close(true).unwrap();
+    assert_eq!(verify(&disk, Path::new(DIR)).unwrap(), []);
+    assert_eq!(values(&open_simulated(&disk, with(LogConfig::default())).0, 20), [(20, "new".to_owned())]);
+}
