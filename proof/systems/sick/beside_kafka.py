@@ -28,7 +28,9 @@ from sick.sick_nodes import CALM_SECONDS, KINDS, Client, build_clients, place, s
 VARIANTS = {"alone": "the leader", "second": "the leader, and another node is killed", "all": "all nodes"}
 # Longer than a session and than replica.lag.time.max.ms, so that Kafka's own remedies act.
 FAULT_SECONDS = 20
-SECOND_FAULT_AFTER_SECONDS = 8
+# Kafka fences a broker 7 to 10 s after a fault. A kill before that takes its quorum, so that it replaces no leader, and
+# a kill within that time would leave the outcome to chance.
+SECOND_FAULT_AFTER_SECONDS = 11
 # All disks stand still only briefly, as in the fail-over of an array.
 PAUSE_SECONDS = 3
 # A new leader costs franz-go a second. Kafka moves nothing for some faults, so its clients never pay that.
