@@ -49,15 +49,46 @@ pub(super) struct Outbound {
     /// Where nodes listen that are no voters, or were no voters when they were last heard of.
     learned: BTreeMap<i32, HostPort>,
     answers: mpsc::UnboundedSender<PeerAnswer>,
-    latest_fetch: u64,
+    latest: LatestRequests,
+}
+
+/// The requests whose answers still count. The quorum awaits one answer from each node, and forgets its requests when
+/// its role changes. It would take a late answer to a Vote for that of the Fetch which it has sent since.
+#[derive(Default)]
+struct LatestRequests {
+    sent: u64,
+    by_node: BTreeMap<i32, u64>,
+    /// An answer to an older Fetch, also from another node, tells of a log that is no more.
+    fetch: u64,
+}
+
+#[derive(Clone, Copy)]
+struct SentRequest {
+    number: u64,
+    is_fetch: bool,
+}
+
+impl LatestRequests {
+    fn add(&mut self, to: i32, is_fetch: bool) -> SentRequest {
+        self.sent += 1;
+        self.by_node.insert(to, self.sent);
+        if is_fetch {
+            self.fetch = self.sent;
+        }
+        SentRequest { number: self.sent, is_fetch }
+    }
+
+    fn contains(&self, to: i32, request: SentRequest) -> bool {
+        self.by_node.get(&to) == Some(&request.number) && (!request.is_fetch || request.number == self.fetch)
+    }
 }
 
 /// What came of a request.
 pub(super) struct PeerAnswer {
     pub(super) from: i32,
     pub(super) answer: Answered,
-    /// Which Fetch it answers; 0 for anything else.
-    fetch: u64,
+    /// `None` for the progress of a snapshot.
+    request: Option<SentRequest>,
 }
 
 /// What another node said.
@@ -91,7 +122,18 @@ impl Outbound {
         ));
         let (answers, received) = mpsc::unbounded_channel();
         let learned = BTreeMap::new();
-        (Self { environment, peers, config, endpoints, learned, answers, latest_fetch: 0 }, received)
+        (
+            Self {
+                environment,
+                peers,
+                config,
+                endpoints,
+                learned,
+                answers,
+                latest: LatestRequests::default(),
+            },
+            received,
+        )
     }
 
     pub(super) fn environment(&self) -> &Environment {
@@ -137,37 +179,32 @@ impl Outbound {
         self.learned.get(&id).cloned().or_else(described)
     }
 
-    /// Sends a request. Of several Fetches only the newest counts: an answer to an older one tells of a log
-    /// that is no more.
+    /// Sends a request. The answers to earlier ones to that node count no more.
     pub(super) fn send(&mut self, to: i32, request: Request, voters: &VoterSet) {
-        let mut fetch = 0;
-        if matches!(request, Request::Fetch(_)) {
-            self.latest_fetch += 1;
-            fetch = self.latest_fetch;
-        }
+        let sent = Some(self.latest.add(to, matches!(request, Request::Fetch(_))));
         let answers = self.answers.clone();
         let Some(address) = self.address(to, voters) else {
             // The loop, which holds the other end, may be gone.
-            let _ = answers.send(PeerAnswer { from: to, answer: Answered::Failed, fetch });
+            let _ = answers.send(PeerAnswer { from: to, answer: Answered::Failed, request: sent });
             return;
         };
         let (peers, config, endpoints) = (self.peers.clone(), self.config.clone(), self.endpoints.clone());
         self.environment.spawn(Place::Control, move || async move {
             let exchange = Exchange { peers: &peers, config: &config, endpoints: &endpoints, address };
             let answer = exchange.run(request).await.unwrap_or_else(|failed| failed.report(to));
-            let _ = answers.send(PeerAnswer { from: to, answer, fetch });
+            let _ = answers.send(PeerAnswer { from: to, answer, request: sent });
         });
     }
 
     /// Whether an answer still counts.
     pub(super) fn is_current(&self, answer: &PeerAnswer) -> bool {
-        answer.fetch == 0 || answer.fetch == self.latest_fetch
+        answer.request.is_none_or(|request| self.latest.contains(answer.from, request))
     }
 }
 
 impl PeerAnswer {
     pub(super) fn snapshot_progress(from: i32) -> Self {
-        Self { from, answer: Answered::SnapshotProgress, fetch: 0 }
+        Self { from, answer: Answered::SnapshotProgress, request: None }
     }
 }
 
@@ -226,5 +263,18 @@ impl Exchange<'_> {
     async fn call<R: klamm_protocol::Request>(&self, request: &R) -> Result<R::Response<'static>, PeerError> {
         let HostPort { host, port } = &self.address;
         self.peers.call(host, *port, request, self.config.request_timeout).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_latest_request_to_a_node_and_the_latest_fetch_count() {
+        let mut latest = LatestRequests::default();
+        let requests = [(1, false), (2, false), (3, true), (1, true)];
+        let sent = requests.map(|(to, is_fetch)| (to, latest.add(to, is_fetch)));
+        assert_eq!(sent.map(|(to, request)| latest.contains(to, request)), [false, true, false, true]);
     }
 }
