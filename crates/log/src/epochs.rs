@@ -73,8 +73,8 @@ impl LeaderEpochs {
         self.unsaved_from.is_none_or(|offset| offset >= end_offset)
     }
 
-    /// Notes that the checkpoint was removed, so that it is written again at the next chance.
-    pub(crate) fn note_checkpoint_gone(&mut self) {
+    /// Has the whole checkpoint written again at the next chance.
+    pub(crate) fn note_unsaved(&mut self) {
         self.note_change(0);
     }
 

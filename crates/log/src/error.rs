@@ -25,6 +25,12 @@ pub(crate) const SYNC: &str = "sync";
 /// The operation of errors that a truncation meets before it changes the log.
 pub(crate) const COPY_FOR_TRUNCATION: &str = "copy what a truncation keeps of";
 
+/// The operation of errors that a tiered log meets when it tries whether a truncation could store its leader epochs.
+pub(crate) const STORE_EPOCHS: &str = "store the epochs of a truncation in";
+
+/// The operation of errors after which a log that was to start behind its remote segments is empty at its old start.
+pub(crate) const START_FROM_TIER: &str = "start behind the remote segments with";
+
 /// The operation of errors that a log meets when it leaves the journal, before anything is changed.
 pub(crate) const LEAVE_JOURNAL: &str = "void the journal's entries with";
 
@@ -53,10 +59,10 @@ impl StorageError {
         is_shortage(&self.source) && !(is_memory && self.operation == SYNC)
     }
 
-    /// Whether a truncation lacked the room or a descriptor for its copy of a segment, or for
-    /// leaving the journal. It has changed nothing then, and can be tried again.
+    /// Whether a truncation lacked room or a descriptor, and can be tried again. It has changed nothing then, except
+    /// that a start from tiered storage has emptied the log.
     pub fn postpones_truncation(&self) -> bool {
-        [COPY_FOR_TRUNCATION, LEAVE_JOURNAL].contains(&self.operation)
+        [COPY_FOR_TRUNCATION, LEAVE_JOURNAL, STORE_EPOCHS, START_FROM_TIER].contains(&self.operation)
             && (self.is_full() || self.is_shortage())
     }
 

@@ -13,7 +13,7 @@ use super::recover::ProducerLoader;
 use super::snapshots::Snapshots;
 use super::{DeletedSegments, Log, NO_GAP, State};
 use crate::epochs::EpochStart;
-use crate::error::StorageError;
+use crate::error::{START_FROM_TIER, StorageError};
 use crate::names::RemoteFile;
 use crate::producers::{ProducerState, ProducerStates, read_snapshot, snapshot};
 use crate::segment::{Appender, Segment};
@@ -264,7 +264,17 @@ impl Log {
         self.gap.store(NO_GAP, Ordering::Release);
         state.is_changed = true;
         let _withdrawal = self.begin_withdrawal();
-        self.replace_with(&mut state, start, now_ms).map_err(|e| self.failed(e))
+        let old_start_offset = self.log_start_offset();
+        match self.replace_with(&mut state, start, now_ms) {
+            // The old segments are gone, so the log is made what a crash would have left of it.
+            Err(error) if error.is_full() => {
+                exclusion.set_recovery_point(old_start_offset);
+                self.start_at(&mut state, old_start_offset, old_start_offset, now_ms)
+                    .map_err(|e| self.failed(e))?;
+                Err(StorageError { operation: START_FROM_TIER, ..error })
+            }
+            replaced => replaced.map_err(|e| self.failed(e)),
+        }
     }
 
     /// The new segment's name becomes durable last. After a crash before that, the log is empty at its old

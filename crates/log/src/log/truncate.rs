@@ -13,7 +13,7 @@ use parking_lot::MutexGuard;
 use super::recover::ProducerLoader;
 use super::{Log, NO_GAP, State, floor};
 use crate::epochs::LEADER_EPOCH_CHECKPOINT;
-use crate::error::{COPY_FOR_TRUNCATION, StorageError};
+use crate::error::{COPY_FOR_TRUNCATION, STORE_EPOCHS, StorageError};
 use crate::producers::ProducerStates;
 use crate::segment::{Appender, Segment, ShortenedCopy};
 
@@ -74,6 +74,7 @@ impl Log {
             self.epochs.write().truncate_from_end(self.log_end_offset());
             return Ok(false);
         }
+        self.check_room_for_epochs(offset)?;
         self.cuts.fetch_add(1, Ordering::AcqRel);
         if offset <= self.gap.load(Ordering::Acquire) {
             self.gap.store(NO_GAP, Ordering::Release);
@@ -169,12 +170,24 @@ impl Log {
         self.home.sync_names()
     }
 
+    /// Fails before anything is changed if a tiered log could not store the epochs that a truncation leaves it.
+    fn check_room_for_epochs(&self, offset: i64) -> Result<(), StorageError> {
+        let loses_epoch = self.epochs.read().latest().is_some_and(|latest| latest.start_offset >= offset);
+        let is_emptied = offset < self.segments.load()[0].base_offset();
+        if !loses_epoch || is_emptied || !self.config.load().is_tiered {
+            return Ok(());
+        }
+        self.epochs.write().note_unsaved();
+        self.save_epochs(true).map_err(|error| StorageError { operation: STORE_EPOCHS, ..error })
+    }
+
     /// Leaves no epoch of a removed record in the checkpoint. A full disk removes the file, and the next start takes
     /// the epochs from the batches. That does not work for a tiered log, whose first batches may be gone.
     fn replace_saved_epochs(&self) -> Result<(), StorageError> {
+        let can_rebuild = !self.config.load().is_tiered || self.epochs.read().entries().is_empty();
         match self.save_epochs(true) {
-            Err(error) if error.is_full() && !self.config.load().is_tiered => {
-                self.epochs.write().note_checkpoint_gone();
+            Err(error) if error.is_full() && can_rebuild => {
+                self.epochs.write().note_unsaved();
                 self.home.name_changed();
                 self.home.remove_file(LEADER_EPOCH_CHECKPOINT)
             }
@@ -198,7 +211,7 @@ impl Log {
         Ok(())
     }
 
-    fn start_at(
+    pub(super) fn start_at(
         &self,
         state: &mut State,
         offset: i64,

@@ -315,3 +315,27 @@ fn a_log_starts_over_on_a_disk_that_takes_no_new_file() {
     assert_eq!(verify(&disk, Path::new(DIR)).unwrap(), []);
     assert_eq!(values(&open_simulated(&disk, with(LogConfig::default())).0, 20), [(20, "new".to_owned())]);
 }
+
+#[test]
+fn a_tiered_log_postpones_what_it_has_no_room_for() {
+    let (disk, log) = new_log(LogConfig { is_tiered: true, ..LogConfig::default() });
+    for n in 0..3 {
+        log.append_as_leader(&[batch(n.into(), &["old"])], LeaderAppend { leader_epoch: n, ..LEADER })
+            .unwrap();
+    }
+    log.flush(3).unwrap();
+    for path in ["checkpoint.tmp", ".snapshot"] {
+        disk.inject(Fault::always(Operation::Open, path, io::ErrorKind::StorageFull));
+    }
+    assert!(log.truncate_to(1, 0).unwrap_err().postpones_truncation());
+    assert_eq!((values(&log, 0).len(), log.epochs().len()), (3, 3));
+
+    let epochs = vec![klamm_log::EpochStart { epoch: 7, start_offset: 0 }];
+    let start = klamm_log::TierStart { offset: 20, log_start_offset: 0, epochs, producers: Vec::new() };
+    assert!(log.start_from_tier(&start, 0).unwrap_err().postpones_truncation());
+    assert_eq!((log.log_end_offset(), log.recovery_point(), log.is_failed()), (0, 0, false));
+    log.check_invariants();
+    disk.heal();
+    log.start_from_tier(&start, 0).unwrap();
+    assert_eq!((log.log_end_offset(), log.epochs()), (20, start.epochs));
+}

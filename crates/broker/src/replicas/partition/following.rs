@@ -216,7 +216,12 @@ impl Partition {
         self.check_following(asked)?;
         let log = self.log();
         self.hints.clear();
-        self.finish_truncation(&log, log.start_from_tier(start, self.environment.clock.now_ms()))
+        let started = log.start_from_tier(start, self.environment.clock.now_ms());
+        // The log may have been emptied even if the start is postponed.
+        if started.as_ref().is_err_and(StorageError::postpones_truncation) {
+            self.log_dirs.checkpoint_cut(&log)?;
+        }
+        self.finish_truncation(&log, started)
     }
 
     pub(super) fn truncate_to(&self, offset: i64) -> Result<(), FollowError> {
