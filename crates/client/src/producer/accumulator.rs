@@ -129,6 +129,8 @@ struct Queue {
     /// Batches that `drain` has handed out and `settle` has not taken back.
     in_flight: usize,
     sequences: Sequences,
+    /// The producer id of the last acknowledged batch, which the partition's log therefore knows.
+    known_producer_id: Option<i64>,
     /// Whether the queue's index is in `active`, where it must stand only once.
     is_active: bool,
 }
@@ -435,7 +437,11 @@ impl Accumulator {
         let is_retry = queue.closed.front().is_some_and(|batch| batch.attempts > 0);
         // The batches behind a failed one come back as out of order. Waiting for them restores the queue's order
         // before anything is sent again.
-        let goes_alone = is_retry || queue.sequences.is_broken();
+        let is_recovering = is_retry || queue.sequences.is_broken();
+        // A log takes any sequence from a producer that it does not know. If it refused the first batch, a later one
+        // could overtake it.
+        let is_unknown = queue.known_producer_id != self.identity.map(|identity| identity.id);
+        let goes_alone = is_recovering || is_unknown;
         let in_flight_max = if goes_alone && limits.idempotent { 1 } else { limits.partition_in_flight_max };
         if queue.in_flight >= in_flight_max {
             return None;
@@ -581,7 +587,9 @@ impl Accumulator {
         self.counts.delivered_batches += 1;
         self.counts.batch_latency_total += Duration::from_millis((now_ms - batch.created_ms).max(0) as u64);
         if let Some(sequence) = batch.sequence {
-            self.queues[batch.queue].sequences.acknowledged(sequence);
+            let queue = &mut self.queues[batch.queue];
+            queue.sequences.acknowledged(sequence);
+            queue.known_producer_id = Some(sequence.identity.id);
         }
         self.release(batch);
         batch.acknowledge(ack);

@@ -22,7 +22,14 @@ const LIMITS: Limits = Limits {
 
 const ACK: Answer = Answer::Acknowledged(BatchAck { base_offset: Some(40), log_append_time_ms: None });
 
+/// Returns the accumulator of a producer that its partitions know.
 fn accumulator(limits: Limits) -> Accumulator {
+    let mut accumulator = of_new_producer(limits);
+    accumulator.queues.iter_mut().for_each(|queue| queue.known_producer_id = Some(9));
+    accumulator
+}
+
+fn of_new_producer(limits: Limits) -> Accumulator {
     let mut accumulator = Accumulator::new(limits, 1);
     accumulator.set_partition_count("t", Uuid::ZERO, 2);
     accumulator.set_identity(ProducerIdentity { id: 9, epoch: 0 });
@@ -147,6 +154,16 @@ fn three_in_flight(accumulator: &mut Accumulator) -> Vec<Batch> {
     }
     assert_eq!(batches.iter().map(sequence).collect::<Vec<_>>(), [(0, 0), (0, 1), (0, 2)]);
     batches
+}
+
+#[test]
+fn the_first_batch_to_a_partition_goes_alone() {
+    let mut accumulator = of_new_producer(LIMITS);
+    (0..3).for_each(|_| drop(send(&mut accumulator, 0, 180, 0)));
+    let first = drain(&mut accumulator, 20).remove(0);
+    assert!(drain(&mut accumulator, 20).is_empty());
+    settle(&mut accumulator, first, ACK, 20);
+    assert_eq!([(); 2].map(|()| sequence(&drain(&mut accumulator, 20)[0])), [(0, 1), (0, 2)]);
 }
 
 #[test]
