@@ -422,6 +422,23 @@ fn a_sync_without_room_takes_the_directory_offline() {
     assert!(!dirs.directories()[0].is_online());
 }
 
+#[test]
+fn a_sync_that_fails_when_a_file_is_closed_takes_the_directory_offline() {
+    let disk = SimulatedDisk::seeded(1);
+    let dirs = formatted(&disk, &["/a"]);
+    load(&dirs, 1);
+    let replica = create(&dirs, 0);
+    append(&replica, "a");
+    // A file that was flushed is synced before it is closed.
+    replica.log.flush(1).unwrap();
+    append(&replica, "b");
+    disk.inject(Fault::once(Operation::Sync, ".log", io::ErrorKind::Other));
+    (1..30).for_each(|number| append(&create(&dirs, number), "takes a descriptor"));
+    assert!(dirs.directories()[0].is_online());
+    dirs.note_failed_syncs();
+    assert!(!dirs.directories()[0].is_online());
+}
+
 /// One directory alone, as while the other is offline.
 fn alone(disk: &SimulatedDisk, path: &str) -> LogDirs {
     disk.restart(Crash::Process);

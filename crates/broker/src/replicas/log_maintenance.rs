@@ -96,6 +96,12 @@ const TASKS: &[PeriodicTask] = &[
         work: flush_by_time,
     },
     PeriodicTask {
+        name: "look for failed syncs",
+        interval_ms: |_| SWEEP_MS,
+        first_delay_ms: |_| SWEEP_MS,
+        work: note_failed_syncs,
+    },
+    PeriodicTask {
         name: "sync of new folders",
         interval_ms: |_| SWEEP_MS,
         first_delay_ms: |_| SWEEP_MS,
@@ -314,6 +320,13 @@ fn checkpoint_high_watermarks(MaintenanceContext { replicas, .. }: &MaintenanceC
 fn sync_new_folders(MaintenanceContext { replicas, .. }: &MaintenanceContext) {
     if let Err(error) = replicas.log_dirs().sync_new_folders() {
         tracing::warn!("{error}; new partitions are synced one by one. Check the disk");
+    }
+}
+
+fn note_failed_syncs(MaintenanceContext { replicas, metadata_dirs }: &MaintenanceContext) {
+    replicas.log_dirs().note_failed_syncs();
+    if let Some(dirs) = metadata_dirs {
+        dirs.note_failed_syncs();
     }
 }
 

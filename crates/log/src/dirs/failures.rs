@@ -43,6 +43,12 @@ impl LogDirs {
         self.note_error(error);
     }
 
+    /// Takes the directories offline in which a file could not be synced when it was closed. The next flush of its
+    /// log would do that too, but an idle log has none.
+    pub fn note_failed_syncs(&self) {
+        self.files.take_failed_syncs().iter().for_each(|error| self.note_error(error));
+    }
+
     /// Whether a path is in a directory that is offline.
     pub fn is_offline(&self, path: &Path) -> bool {
         let mut directories = self.directories.iter();

@@ -360,6 +360,7 @@ impl SegmentFile {
             self.home.volume.issue(&self.closed_unsynced);
         } else if is_written && let Err(error) = self.sync_alone() {
             tracing::error!(%error, "cannot sync a log file before closing it; its last records may be lost");
+            self.home.files.note_failed_sync(error);
         }
         self.is_flushed_often.fetch_and(!is_written, Ordering::Relaxed);
         self.close();

@@ -20,7 +20,7 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 
 use crate::disk::{Access, Disk, Entry, File, Lock, Metadata, Space};
-use crate::error::is_shortage;
+use crate::error::{StorageError, is_shortage};
 use crate::files::SegmentFile;
 use crate::files::tails::Tails;
 use crate::volume::Volume;
@@ -36,6 +36,8 @@ pub struct OpenFiles {
     volumes: Mutex<Vec<Arc<Volume>>>,
     tails: Arc<Tails>,
     has_warned: AtomicBool,
+    /// The syncs that have failed when files were closed. No caller was there to take the error.
+    failed_syncs: Mutex<Vec<StorageError>>,
 }
 
 impl OpenFiles {
@@ -47,7 +49,16 @@ impl OpenFiles {
             volumes: Mutex::default(),
             tails: Arc::default(),
             has_warned: AtomicBool::new(false),
+            failed_syncs: Mutex::default(),
         })
+    }
+
+    pub(crate) fn note_failed_sync(&self, error: StorageError) {
+        self.failed_syncs.lock().push(error);
+    }
+
+    pub(crate) fn take_failed_syncs(&self) -> Vec<StorageError> {
+        std::mem::take(&mut *self.failed_syncs.lock())
     }
 
     /// How many files are open, without those that only a reader still holds.
