@@ -440,6 +440,8 @@ pub(crate) const RELAY_BEAT_MS: u64 = 200;
 pub(crate) const RELAY_BUSY_BEAT_MS: u64 = 125;
 /// A broker is busy from this rate of relayed bytes on.
 pub(crate) const RELAY_BUSY_BYTES_PER_SECOND: u64 = 5_000_000;
+/// A relayed partition is flushed in the background once it has grown by so much, at most once a second by default.
+pub(crate) const RELAY_FLUSH_STEP_BYTES: u64 = 2 << 20;
 /// The time for a request of the relay to the store. After it, the records go directly.
 pub(crate) const RELAY_PATIENCE_MS: u64 = 2000;
 /// Bytes of the objects that are being stored. Further beats go directly.

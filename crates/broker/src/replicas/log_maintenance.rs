@@ -369,4 +369,5 @@ fn flush_by_time(MaintenanceContext { replicas, .. }: &MaintenanceContext) {
     for partition in replicas.hosted().partitions_of_topics(Partition::flushes_by_time) {
         partition.flush_if_due(now_ms, period_ms);
     }
+    replicas.hosted().partitions_of_topics(Partition::is_relayed).for_each(Partition::flush_if_grown);
 }

@@ -2,13 +2,14 @@
 //! began.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 
 use klamm_log::{Journal, Log, StorageError};
 use tokio::time::Instant;
 
 use super::Partition;
 use super::flush_queues::Asker;
+use crate::limits::RELAY_FLUSH_STEP_BYTES;
 
 /// No flush is under way.
 const IDLE: u8 = 0;
@@ -20,30 +21,35 @@ const RUNNING_AND_DUE: u8 = 2;
 /// The time since which something is unflushed, when nothing is.
 pub(super) const NEVER: i64 = i64::MIN;
 
-/// Whether a flush is under way.
+/// The flushes of one partition.
 #[derive(Default)]
-pub(super) struct Flushes(AtomicU8);
+pub(super) struct Flushes {
+    /// Whether one is under way.
+    state: AtomicU8,
+    /// See [`Partition::flush_if_grown`].
+    size_at_last_step: AtomicU64,
+}
 
 impl Flushes {
     /// True when the caller must start the flushing.
     fn request(&self) -> bool {
         let next = |state| Some(if state == IDLE { RUNNING } else { RUNNING_AND_DUE });
-        self.0.fetch_update(Ordering::AcqRel, Ordering::Acquire, next) == Ok(IDLE)
+        self.state.fetch_update(Ordering::AcqRel, Ordering::Acquire, next) == Ok(IDLE)
     }
 
     /// Call before each flush: what is requested from now on needs another one.
     fn begin(&self) {
-        self.0.store(RUNNING, Ordering::Release);
+        self.state.store(RUNNING, Ordering::Release);
     }
 
     #[cfg(test)]
     pub(super) fn is_under_way(&self) -> bool {
-        self.0.load(Ordering::Acquire) != IDLE
+        self.state.load(Ordering::Acquire) != IDLE
     }
 
     /// True when no other flush is due.
     fn end(&self) -> bool {
-        self.0.compare_exchange(RUNNING, IDLE, Ordering::AcqRel, Ordering::Acquire).is_ok()
+        self.state.compare_exchange(RUNNING, IDLE, Ordering::AcqRel, Ordering::Acquire).is_ok()
     }
 }
 
@@ -77,6 +83,16 @@ impl Partition {
         let is_due = now_ms + period_ms - since_ms > flush_ms;
         self.unflushed_since_ms.store(if is_due { NEVER } else { since_ms }, Ordering::Relaxed);
         if is_due {
+            self.start_flush();
+        }
+    }
+
+    /// Starts a flush if the log's size has changed much since the last one of this kind. All replicas of a busy topic
+    /// roll at about the same time. Syncing their whole segments then would stall the appends, and with them the relay.
+    pub(crate) fn flush_if_grown(self: &Arc<Self>) {
+        let size = self.log.load().size();
+        if size.abs_diff(self.flushes.size_at_last_step.load(Ordering::Relaxed)) >= RELAY_FLUSH_STEP_BYTES {
+            self.flushes.size_at_last_step.store(size, Ordering::Relaxed);
             self.start_flush();
         }
     }
