@@ -110,7 +110,7 @@ struct Lane<'m> {
     mirror: &'m Mirror,
     source: BrokerConnection,
     target: BrokerConnection,
-    /// That of the present session.
+    /// The time of the leader's last answer, which the partitions of the present session share.
     seen: Sighting,
 }
 

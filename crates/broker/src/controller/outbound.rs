@@ -58,7 +58,7 @@ pub(super) struct Outbound {
 struct LatestRequests {
     sent: u64,
     by_node: BTreeMap<i32, u64>,
-    /// An answer to an older Fetch, also from another node, tells of a log that is no more.
+    /// An answer to an older Fetch, also from another node, describes a log that may have changed since.
     fetch: u64,
 }
 

@@ -44,7 +44,7 @@ fn single_records() -> Scenario {
     }
 }
 
-/// The null broker bears this load too, and so shows how much of the tail is the machine's.
+/// The null broker can serve this load too, and so shows how much of the tail is the machine's.
 fn small_records() -> Scenario {
     let shape = BatchShape::filling(SMALL_RECORDS * SMALL_VALUE_BYTES, SMALL_VALUE_BYTES);
     Scenario {
