@@ -134,13 +134,17 @@ impl Checkpoints {
     /// Makes the checkpoints true of a log that was truncated, without a write. Returns whether that has worked. A start
     /// after a crash then verifies and compacts all logs of the directory from their beginning.
     pub(super) fn withdraw(&mut self, disk: &dyn Disk, name: &TopicPartition, log: &Log) -> bool {
+        self.is_start_true(disk, name, log)
+            && self.recovery_points.remove(disk).and_then(|()| self.compacted_to.remove(disk)).is_ok()
+    }
+
+    /// Whether the log could be opened with the start that is stored for it.
+    pub(super) fn is_start_true(&mut self, disk: &dyn Disk, name: &TopicPartition, log: &Log) -> bool {
         // An older start is harmless, unless records below the present one may have no remote copy.
-        let is_start_true = self.log_starts.read(disk).is_ok_and(|starts| match log.config().is_tiered {
+        self.log_starts.read(disk).is_ok_and(|starts| match log.config().is_tiered {
             true => starts.get(name) == log.log_start_to_checkpoint(),
             false => starts.get(name) <= Some(log.log_start_offset()),
-        });
-        is_start_true
-            && self.recovery_points.remove(disk).and_then(|()| self.compacted_to.remove(disk)).is_ok()
+        })
     }
 
     /// Removes the entries of logs that are gone. Writes only where there are some.

@@ -56,6 +56,22 @@ impl LogDirs {
         Ok(start)
     }
 
+    /// Writes down the start of a tiered log that is about to be cut. [`Self::checkpoint_cut`] cannot do without that
+    /// start, so a full disk would have to give the log up afterwards.
+    ///
+    /// # Errors
+    /// Why it could not be written. The cut has to wait then.
+    pub fn checkpoint_before_cut(&self, log: &Arc<Log>) -> Result<(), StorageError> {
+        let dir = log.dir();
+        let name = dir.file_name().and_then(|name| TopicPartition::parse(name.to_str()?));
+        let directory = self.online().find(|directory| dir.starts_with(directory.path()));
+        let is_due = log.config().is_tiered
+            && directory.zip(name).is_some_and(|(directory, name)| {
+                !directory.checkpoints().is_start_true(&*self.disk, &name, log)
+            });
+        if is_due { self.checkpoint_starts_of(std::slice::from_ref(log)) } else { Ok(()) }
+    }
+
     /// Writes down from where on a log is to be recovered, after it was cut: what is appended behind the cut
     /// was never looked at, whatever the checkpoint says so far. A full disk drops the checkpoint instead. Where that
     /// fails too, the log is [given up](Self::give_up).

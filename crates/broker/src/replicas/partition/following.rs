@@ -229,6 +229,11 @@ impl Partition {
         let end = log.log_end_offset();
         let high_watermark = log.high_watermark();
         let (topic, index) = (&self.topic, self.index);
+        if offset < end {
+            self.log_dirs.checkpoint_before_cut(&log).inspect_err(|error| {
+                tracing::error!("{topic}-{index}: the truncation is tried again: {error}");
+            })?;
+        }
         if offset < high_watermark {
             tracing::warn!(
                 "{topic}-{index}: truncated to {offset}, below its high watermark {high_watermark}"

@@ -21,6 +21,7 @@ use super::following::FetchedRecords;
 use super::mirrored::COPY_FLUSH_BYTES;
 use super::*;
 use crate::environment::{Executors, Place, SystemClock, SystemRandom, TaskMaker};
+use crate::limits::RELAY_FLUSH_STEP_BYTES;
 use crate::replicas::gathering::Gathering;
 
 /// Nobody is reached, and what is left to other threads is never done.
@@ -191,6 +192,41 @@ fn what_has_led_is_not_cut_at_its_gap() {
     partition.follow(2, &led(6), &cluster(&[1, 2]).cluster);
     assert!(partition.log().first_missing_offset().is_some() && !partition.has_gap());
     assert_eq!(partition.position().unwrap().fetch_offset, end);
+}
+
+#[test]
+fn a_tiered_follower_whose_disk_cannot_store_its_log_start_truncates_later() {
+    let disk = SimulatedDisk::seeded(1);
+    let dirs = Arc::new(LogDirs::open(Arc::new(disk.clone()), &[PathBuf::from("/data")], 10).unwrap());
+    let partition = partition_on(&dirs, "t");
+    partition.follow(2, &led(5), &cluster(&[1, 2]).cluster);
+    let log = partition.log();
+    log.set_config(Arc::new(LogConfig { is_tiered: true, ..LogConfig::default() }));
+    (0..3).for_each(|_| append(&log, 1));
+    let truncate = || partition.come_into_range(partition.position().unwrap(), 0, 2);
+
+    disk.set_capacity(disk.used_bytes());
+    assert!(truncate().unwrap_err().storage().is_some_and(klamm_log::StorageError::is_full));
+    assert!(dirs.directories()[0].is_online() && !log.is_failed());
+    assert_eq!(log.log_end_offset(), 3);
+
+    disk.set_capacity(u64::MAX);
+    truncate().unwrap();
+    assert_eq!(log.log_end_offset(), 2);
+}
+
+#[test]
+fn a_log_is_flushed_once_it_has_grown_by_a_step() {
+    let partition = partition("t");
+    let value = vec![0; RELAY_FLUSH_STEP_BYTES as usize / 2];
+    let is_flushing = [(); 2].map(|()| {
+        let mut builder = BatchBuilder::new(0);
+        builder.append(&NewRecord { value: Some(&value), ..NewRecord::default() });
+        partition.log().append_as_leader(&[builder.finish()], LeaderAppend::client(5, 0)).unwrap();
+        partition.flush_if_grown();
+        partition.flushes.is_under_way()
+    });
+    assert_eq!(is_flushing, [false, true]);
 }
 
 /// Three segments of a batch each; the second is lost.
