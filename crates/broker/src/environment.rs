@@ -68,6 +68,10 @@ pub trait Executors: Send + Sync {
     fn run_computing(&self, work: Box<dyn FnOnce() + Send>) {
         self.run_blocking(work);
     }
+    /// Runs work and waits for it. The threads that serve clients get a core before it does.
+    fn run_at_low_priority(&self, work: &mut (dyn FnMut() + Send)) {
+        work();
+    }
     /// Runs the watch's work on the disk, which must not wait behind any other.
     fn run_watching(&self, work: Box<dyn FnOnce() + Send>) {
         self.run_blocking(work);

@@ -261,6 +261,10 @@ pub(crate) const SHARE_KEPT_WAITS_MAX: usize = 100_000;
 pub(crate) const TIER_DISK_JOBS_MAX: usize = 4;
 /// Objects of one segment that are uploaded at a time.
 pub(crate) const TIER_REQUESTS_PER_REPLICA_MAX: usize = 4;
+/// An upload of fewer bytes holds a core too briefly to delay clients.
+pub(crate) const TIER_LARGE_UPLOAD_BYTES: u64 = 1 << 20;
+/// A core uploads faster than this, so an upload that takes longer is waiting for the store.
+pub(crate) const TIER_CORE_BYTES_PER_SECOND: u64 = 150_000_000;
 /// The longest wait of tiered storage for another broker.
 pub(crate) const TIER_PEER_WAIT_MS_MAX: u64 = 10_000;
 /// The pause before tiered storage looks again at something that was not ready.

@@ -100,6 +100,20 @@ impl Executors for WorkerThreads {
         drop(self.blocking.spawn_blocking(work));
     }
 
+    fn run_at_low_priority(&self, work: &mut (dyn FnMut() + Send)) {
+        // A thread cannot raise its priority again, so the work gets one of its own.
+        let has_run = std::thread::scope(|scope| {
+            let lowered = || {
+                klamm_system::lower_thread_priority();
+                work();
+            };
+            std::thread::Builder::new().name("klamm-copy".into()).spawn_scoped(scope, lowered).is_ok()
+        });
+        if !has_run {
+            work();
+        }
+    }
+
     fn run_watching(&self, work: Box<dyn FnOnce() + Send>) {
         drop(self.watching.spawn_blocking(work));
     }

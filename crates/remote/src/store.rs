@@ -24,8 +24,6 @@ use crate::OpenError;
 const CORES_PER_THREAD: usize = 4;
 /// Helpers of each thread that read and write a folder's files. The allocator keeps memory for each.
 const FILE_THREADS_MAX: usize = 4;
-/// Added to the niceness of all these threads.
-const NICENESS: i32 = 5;
 /// An operation with its retries and pages ends after this many request time-outs, also on a hanging mount.
 const TIMEOUTS_PER_OPERATION: u32 = 10;
 
@@ -191,14 +189,6 @@ pub fn describe(error: &(dyn Error + 'static)) -> String {
     words.collect::<Vec<_>>().join(" ")
 }
 
-/// Lets threads that serve clients run first. Linux keeps a priority for each thread, and its helpers inherit
-/// it.
-fn give_way() {
-    if cfg!(target_os = "linux") {
-        let _ = rustix::process::nice(NICENESS);
-    }
-}
-
 fn start_thread(urgency: Urgency) -> io::Result<(Handle, oneshot::Sender<()>)> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -208,7 +198,7 @@ fn start_thread(urgency: Urgency) -> io::Result<(Handle, oneshot::Sender<()>)> {
     let (handle, (stop, stopped)) = (runtime.handle().clone(), oneshot::channel());
     std::thread::Builder::new().name("klamm-remote".to_owned()).spawn(move || {
         if urgency == Urgency::Background {
-            give_way();
+            klamm_system::lower_thread_priority();
         }
         runtime.block_on(stopped)
     })?;

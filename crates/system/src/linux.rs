@@ -1,4 +1,4 @@
-//! Linux's own calls for files and sockets.
+//! Linux's own calls for files, sockets and threads.
 
 use std::fs::File;
 use std::io::{self, IoSlice, IoSliceMut};
@@ -98,9 +98,28 @@ pub fn limit_blocked_writes(socket: BorrowedFd<'_>, limit: Duration) -> io::Resu
     Ok(sockopt::set_tcp_user_timeout(socket, limit.as_millis() as u32)?)
 }
 
+/// Lets other threads run before the calling one, for good. The threads that it starts inherit that.
+pub fn lower_thread_priority() {
+    /// Such a thread still gets a quarter of a core that it shares with a busy one.
+    const NICENESS: i32 = 5;
+    let _ = rustix::process::nice(NICENESS);
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_calling_thread_gets_a_lower_priority() {
+        const NICEST: i32 = 19;
+        let niceness = || rustix::process::nice(0).unwrap();
+        let before = niceness();
+        let lowered = std::thread::spawn(move || {
+            lower_thread_priority();
+            niceness()
+        });
+        assert_eq!((lowered.join().unwrap(), niceness()), ((before + 5).min(NICEST), before));
+    }
 
     #[test]
     fn kernels_are_told_by_their_first_two_numbers() {

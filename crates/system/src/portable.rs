@@ -21,6 +21,9 @@ pub fn syncs_volumes() -> bool {
     false
 }
 
+/// Does nothing, since the priority would be that of the whole process.
+pub fn lower_thread_priority() {}
+
 /// Every page counts as cached, and its reader waits.
 pub fn is_page_cached(_file: &File, _position: u64) -> bool {
     true

@@ -144,7 +144,11 @@ pub async fn start_with_progress(
     progress: Arc<StartProgress>,
 ) -> Result<Server, StartError> {
     let Loaded { mut layers, node, broker: config, .. } = loaded;
-    let tier = node.roles.broker.then(|| TierState::configured(&mut layers, store)).flatten();
+    let tier = node
+        .roles
+        .broker
+        .then(|| TierState::configured(&mut layers, store, environment.executors.workers()))
+        .flatten();
     let security = SecuritySetup::read(&layers, &node).await?;
     let sockets = sockets::open(&environment, &node, &config).await?;
     let metrics_socket = sockets::open_metrics(&environment, &node, &config).await?;

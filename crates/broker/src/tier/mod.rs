@@ -40,7 +40,7 @@ use crate::replicas::partition::Partition;
 use crate::replicas::{Replicas, StartFromTier};
 use cache::Cache;
 use counters::Counters;
-use throttles::{Quota, Slots};
+use throttles::{Quota, Slots, UploadCores};
 
 /// A broker's part in tiered storage.
 pub(crate) struct TierState {
@@ -57,6 +57,7 @@ pub(crate) struct TierState {
     disk_jobs: Semaphore,
     copies: Slots,
     uploads: Slots,
+    upload_cores: UploadCores,
     removals: Slots,
     reads: Slots,
     copy_quota: Quota,
@@ -105,7 +106,11 @@ impl From<ExecutorStopped> for TierError {
 impl TierState {
     /// A file taken over from Kafka may turn tiered storage on and name only a plug-in. The setting is then
     /// dropped, so that the node starts and its controller refuses tiered topics.
-    pub(crate) fn configured(layers: &mut Layers, store: Option<Arc<dyn RemoteStore>>) -> Option<Arc<Self>> {
+    pub(crate) fn configured(
+        layers: &mut Layers,
+        store: Option<Arc<dyn RemoteStore>>,
+        cores: usize,
+    ) -> Option<Arc<Self>> {
         let config = Some(RemoteConfig::new(layers)).filter(|config| config.is_enabled)?;
         if store.is_none() {
             tracing::warn!("tiered storage is off: set klamm.remote.store to s3, gcs, azure or folder");
@@ -113,10 +118,10 @@ impl TierState {
             file.remove("remote.log.storage.system.enable");
             *layers = Layers::new(file).ok()?;
         }
-        Some(Arc::new(Self::new(store?, config)))
+        Some(Arc::new(Self::new(store?, config, cores)))
     }
 
-    fn new(store: Arc<dyn RemoteStore>, config: RemoteConfig) -> Self {
+    fn new(store: Arc<dyn RemoteStore>, config: RemoteConfig, cores: usize) -> Self {
         let state = Self {
             cache: Cache::new(store.clone(), config.cache_bytes as u64),
             store,
@@ -129,6 +134,7 @@ impl TierState {
             disk_jobs: Semaphore::new(TIER_DISK_JOBS_MAX),
             copies: Slots::new(),
             uploads: Slots::new(),
+            upload_cores: UploadCores::new(cores),
             removals: Slots::new(),
             reads: Slots::new(),
             copy_quota: Quota::new(config.copy_quota_window_seconds, config.copy_quota_windows),

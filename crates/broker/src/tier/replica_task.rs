@@ -268,9 +268,19 @@ impl<'a> Step<'a> {
         let _slot = state.uploads.take().await;
         let clock = &*self.tier.replicas.node().environment().clock;
         self.count(Figure::CopyThrottleMs, state.copy_quota.spend(range.end - range.start, clock).await);
-        self.check_unchanged()?;
-        let content = self.tier.on_disk(move || closed.read(file, range)).await??;
-        Ok(state.store.put(&key, content.ok_or(TierError::Outdated)?).await?)
+        let (executors, bytes) =
+            (self.tier.replicas.node().environment().executors.clone(), range.end - range.start);
+        let read = move || {
+            let mut content = Ok(None);
+            executors.run_at_low_priority(&mut || content = closed.read(file, range.clone()));
+            content
+        };
+        let upload = async {
+            self.check_unchanged()?;
+            let content = self.tier.on_disk(read).await??;
+            Ok(state.store.put(&key, content.ok_or(TierError::Outdated)?).await?)
+        };
+        state.upload_cores.run(bytes, upload).await
     }
 
     fn count(&self, figure: Figure, amount: u64) {

@@ -1,5 +1,6 @@
-//! Limits on the tier's work that operators can change while it runs: requests at a time, bytes a second.
+//! Limits on the tier's work: requests at a time, bytes a second, and cores.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use klamm_replica::Throttle;
@@ -7,7 +8,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::environment::Clock;
-use crate::limits::TIER_RETRY_MS;
+use crate::limits::{TIER_CORE_BYTES_PER_SECOND, TIER_LARGE_UPLOAD_BYTES, TIER_RETRY_MS};
 
 /// A number of jobs that may run at a time.
 pub(super) struct Slots {
@@ -42,6 +43,29 @@ impl Slots {
     }
 }
 
+/// Keeps uploads to half of the cores. If they copy on all, clients wait for milliseconds, whatever the priorities are.
+pub(super) struct UploadCores(Semaphore);
+
+impl UploadCores {
+    pub(super) fn new(cores: usize) -> Self {
+        Self(Semaphore::new(cores.div_ceil(2)))
+    }
+
+    /// Runs an upload once a core is free. One that is slower than a core gives it back, so that the uploads to a
+    /// distant store overlap.
+    pub(super) async fn run<T>(&self, bytes: u64, upload: impl Future<Output = T>) -> T {
+        let mut upload = pin!(upload);
+        if bytes >= TIER_LARGE_UPLOAD_BYTES {
+            let _core = self.0.acquire().await;
+            let copying = Duration::from_millis(bytes * 1000 / TIER_CORE_BYTES_PER_SECOND);
+            if let Ok(done) = tokio::time::timeout(copying, &mut upload).await {
+                return done;
+            }
+        }
+        upload.await
+    }
+}
+
 /// A bound in bytes a second (KIP-956).
 pub(super) struct Quota(Mutex<Throttle>);
 
@@ -68,5 +92,33 @@ impl Quota {
             tokio::time::sleep(Duration::from_millis(wait_ms)).await;
             waited_ms += wait_ms;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::future::join_all;
+    use tokio::time::{Instant, sleep};
+
+    use super::*;
+
+    /// Returns the simulated milliseconds at which three uploads begin that are asked for together.
+    async fn beginnings(cores: usize, bytes: u64, takes_ms: u64) -> Vec<u128> {
+        let (cores, asked) = (UploadCores::new(cores), Instant::now());
+        let upload = || async {
+            let began = asked.elapsed().as_millis();
+            sleep(Duration::from_millis(takes_ms)).await;
+            began
+        };
+        join_all([(); 3].map(|()| cores.run(bytes, upload()))).await
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn large_uploads_take_turns_unless_they_wait_for_the_store() {
+        let large = TIER_CORE_BYTES_PER_SECOND / 20;
+        assert_eq!(beginnings(2, large, 20).await, [0, 20, 40]);
+        assert_eq!(beginnings(4, large, 20).await, [0, 0, 20]);
+        assert_eq!(beginnings(1, large, 1000).await, [0, 50, 100]);
+        assert_eq!(beginnings(2, TIER_LARGE_UPLOAD_BYTES - 1, 20).await, [0, 0, 0]);
     }
 }
