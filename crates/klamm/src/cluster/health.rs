@@ -40,9 +40,7 @@ impl Health {
         let admin = self.connection.admin()?;
         let findings = health::check(&admin, self.brokers.unwrap_or(0)).await?;
         let problems = findings.problems();
-        for (broker, reason) in &findings.unchecked_brokers {
-            note(&format!("the disks of broker {broker} are not checked, because it {reason}"));
-        }
+        note_unchecked_disks(&findings);
         let mut output = Output::stdout();
         if self.json {
             output.json(&as_json(&findings, problems.is_empty()))?;
@@ -73,6 +71,12 @@ fn print(output: &mut Output, findings: &Findings) -> Result<(), Failure> {
     ];
     let found = lists.into_iter().filter(|(_, items)| !items.is_empty());
     found.map(|(name, items)| format!("{name}: {}", items.join(" "))).try_for_each(|line| output.line(line))
+}
+
+pub(super) fn note_unchecked_disks(findings: &Findings) {
+    for (broker, reason) in &findings.unchecked_brokers {
+        note(&format!("the disks of broker {broker} are not checked, because it {reason}"));
+    }
 }
 
 fn as_json(findings: &Findings, is_healthy: bool) -> Value {

@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use clap::Args;
 use klamm_client::{Admin, BrokerConnection};
-use klamm_operations::health::{Node, Picture};
+use klamm_operations::health::{self, Node, Picture};
 use klamm_operations::restart;
 use tokio::time::timeout;
 
 use super::duration;
+use super::health::note_unchecked_disks;
 use crate::connection::Connection;
 use crate::count::counted;
 use crate::failure::{Context, Failure};
@@ -163,7 +164,9 @@ impl Restart {
             last = problems;
         };
         let waited = timeout(self.timeout, restart::until_healthy(admin, brokers, &mut waiting)).await;
-        Ok(waited.map_err(|_| Failure::new(format!("the cluster has not become healthy: {last}")))??)
+        waited.map_err(|_| Failure::new(format!("the cluster has not become healthy: {last}")))??;
+        note_unchecked_disks(&health::check(admin, brokers).await?);
+        Ok(())
     }
 }
 
