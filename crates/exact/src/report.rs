@@ -74,7 +74,8 @@ impl Mirror {
                 (Some(error), _) => report.status.problems.insert(0, error.clone()),
                 (None, Some(silence_ms)) if is_copying && silence_ms > SILENCE_MS_MAX => {
                     let problem = format!(
-                        "no mirror has fetched for {} s; start `klamm mirror --exact`",
+                        "no mirror has fetched for {} s, at least of some partitions; start `klamm mirror --exact`, \
+                         or if it runs, look for a broker of the source that hangs",
                         silence_ms / 1000
                     );
                     report.status.problems.insert(0, problem);
