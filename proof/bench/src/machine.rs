@@ -10,7 +10,7 @@ use crate::target::KAFKA_VERSION;
 
 /// The hardware and the kernel.
 pub(crate) struct Machine {
-    cores: usize,
+    pub(crate) cores: usize,
     processor: String,
     memory_gib: u64,
     kernel: String,

@@ -87,7 +87,8 @@ impl Headline {
         raise_descriptor_limit()?;
         let launcher = Launcher { klamm: named_or_built(self.klamm.as_deref())?, folder: self.data.clone() };
         Clients::Plain.command()?;
-        saved.machine = Machine::look().to_string();
+        let machine = Machine::look();
+        (saved.machine, saved.machine_cores) = (machine.to_string(), machine.cores);
         let (began, limit) = (Instant::now(), Duration::from_secs(60 * u64::from(self.minutes)));
         let run = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         // Deleting many files slows the creation of others, so all folders stay until the end.

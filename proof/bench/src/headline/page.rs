@@ -17,6 +17,8 @@ const LATENCY_CHART: &str = "images/latency-by-load.svg";
 const CPU_CHART: &str = "images/cpu-by-partitions.svg";
 const USUAL: (u32, i32) = (RATE, PARTITIONS);
 const NOT_MEASURED: &str = "not measured";
+/// Nodes and clients that take this share of the machine's cores have used it up.
+const USED_UP_SHARE: f64 = 0.9;
 
 /// Fails unless the page has the marks.
 pub(super) fn check(path: &Path) -> Result<()> {
@@ -85,7 +87,7 @@ fn limit_cell(limit: (Option<u32>, Option<u32>)) -> String {
 }
 
 fn facts(saved: &Saved) -> String {
-    let Saved { machine, klamm, kafka } = saved;
+    let Saved { machine, machine_cores, klamm, kafka } = saved;
     let runs = if klamm.run == kafka.run { "one run" } else { "a separate run for each broker" };
     let mut facts = vec![format!("Medians of {ROUNDS} rounds, with their range, from {runs} on {machine}.")];
     for (name, side) in [("Klamm", klamm), ("Kafka", kafka)].into_iter().filter(|(_, side)| side.run != 0) {
@@ -98,6 +100,7 @@ fn facts(saved: &Saved) -> String {
             warm_up(side),
             cores_by_rate(side),
             largest(side),
+            overloads(side, *machine_cores),
         ];
         facts.push(sentences.into_iter().flatten().collect::<Vec<_>>().join("\n  "));
         if !side.missing.is_empty() {
@@ -145,6 +148,28 @@ fn largest(side: &Side) -> Option<String> {
         "With {} partitions the clients took {clients} cores, and the 99th percentile was {p99_ms} ms.",
         count(size)
     ))
+}
+
+/// Names the loads at which nodes and clients have used up the machine.
+fn overloads(side: &Side, machine_cores: usize) -> Option<String> {
+    let is_overload = |load: &(u32, i32)| {
+        let cores = side.series(*load, |round| round.cores + round.client_cores);
+        cores.is_some_and(|cores| cores.median() >= USED_UP_SHARE * machine_cores as f64)
+    };
+    let name = |(rate, partitions): (u32, i32)| match partitions {
+        PARTITIONS => format!("{} records/s", count(rate)),
+        _ => format!("{} partitions", count(partitions)),
+    };
+    let rates = side.ladder().into_iter().map(|(rate, _)| (rate, PARTITIONS));
+    let loads =
+        Vec::from_iter(rates.chain(SIZES.map(|size| (SLOW_RATE, size))).filter(is_overload).map(name));
+    (!loads.is_empty()).then(|| {
+        format!(
+            "**With its clients it used up the machine** at {}.\n  \
+             There its cores are a lower bound, and its latency is that of an overload.",
+            loads.join("; ")
+        )
+    })
 }
 
 fn latency_chart(saved: &Saved) -> String {
@@ -202,7 +227,7 @@ mod tests {
         let (page, json) = (folder.path().join("page.md"), folder.path().join("saved.json"));
         let missing = vec!["9,600 partitions (no time was left)".to_owned()];
         let kafka = Side { missing, warm_up: vec![Round::default()], warm_up_cap: 9, ..side(1.6, 90.0) };
-        let saved = Saved { machine: "a machine".to_owned(), klamm: side(0.4, 9.0), kafka };
+        let saved = Saved { machine: "a machine".to_owned(), machine_cores: 1, klamm: side(0.4, 9.0), kafka };
         saved.write(&json).unwrap();
         assert_eq!(Saved::read(&json).unwrap(), saved);
 
@@ -218,5 +243,7 @@ mod tests {
         ] {
             assert!(part.contains(expected), "{expected} is not in {part}");
         }
+        let (klamm, kafka) = part.split_once("- Kafka is").unwrap();
+        assert!(!klamm.contains("used up") && kafka.contains("used up the machine** at 2,000 records/s."));
     }
 }

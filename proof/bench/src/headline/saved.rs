@@ -13,6 +13,7 @@ use crate::target::Target;
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Saved {
     pub(super) machine: String,
+    pub(super) machine_cores: usize,
     pub(super) klamm: Side,
     pub(super) kafka: Side,
 }
@@ -50,15 +51,20 @@ impl Saved {
         let json = crate::read_json(path)?;
         let read = || {
             let (klamm, kafka) = (Side::from_json(&json["klamm"])?, Side::from_json(&json["kafka"])?);
-            Some(Self { machine: text(&json["machine"])?, klamm, kafka })
+            let (machine, machine_cores) = (text(&json["machine"])?, number(&json["machine_cores"])?);
+            Some(Self { machine, machine_cores, klamm, kafka })
         };
         read()
             .ok_or_else(|| Failure::Other(format!("{} holds no results of the headline set", path.display())))
     }
 
     pub(super) fn write(&self, path: &Path) -> Result<()> {
-        let json =
-            json!({ "machine": self.machine, "klamm": self.klamm.to_json(), "kafka": self.kafka.to_json() });
+        let json = json!({
+            "machine": self.machine,
+            "machine_cores": self.machine_cores,
+            "klamm": self.klamm.to_json(),
+            "kafka": self.kafka.to_json(),
+        });
         fs::write(path, format!("{json}\n")).map_err(Failure::doing(path.display().to_string()))
     }
 }

@@ -1,20 +1,28 @@
-//! Every record on the disk before it is acknowledged: how many producers share one flush.
+//! Every record on the disk before it is acknowledged: how many producers and partitions share one flush.
 
 use std::process::{Child, Command, Stdio};
+use std::time::Instant;
 
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::Goal::AtMost;
 use super::{Figures, Metric, Scenario, Stage};
 use crate::failure::{Failure, Result};
-use crate::load::{Phase, ProduceLoad};
-use crate::wire::{BatchShape, PreparedBatch};
+use crate::load::{Latencies, Phase, ProduceLoad};
+use crate::target::Cluster;
+use crate::wire::{Acks, BatchShape, Connection, PreparedBatch, Topic, check_produced, produce_frame};
 
 const CONNECTIONS: usize = 100;
 const VALUE_BYTES: usize = 1 << 10;
 const EVENTS: &str = "syscalls:sys_enter_fsync,syscalls:sys_enter_fdatasync";
+/// The partitions that one of three nodes leads.
+const LED_PARTITIONS: i32 = 100;
 
-pub(super) fn scenario() -> Scenario {
+pub(super) fn scenarios() -> [Scenario; 2] {
+    [many_producers(), many_partitions()]
+}
+
+fn many_producers() -> Scenario {
     Scenario {
         name: "flush".to_owned(),
         about: format!(
@@ -26,6 +34,59 @@ pub(super) fn scenario() -> Scenario {
         rounds_max: u32::MAX,
         run: Box::new(run),
     }
+}
+
+fn many_partitions() -> Scenario {
+    Scenario {
+        name: "flush-wide".to_owned(),
+        about: format!(
+            "one request at a time with 1 KiB for each of {LED_PARTITIONS} partitions of three replicas, acks=all, \
+             without and with flush.messages=1"
+        ),
+        floor: None,
+        is_quick: false,
+        metrics: vec![
+            Metric::new("unflushed p50 ms"),
+            Metric::new("flushed p50 ms"),
+            Metric::new("flushed ÷ unflushed").absolute(AtMost(2.0)),
+        ],
+        rounds_max: u32::MAX,
+        run: Box::new(|stage| {
+            let cluster = stage.cluster()?;
+            let median_ms = |configs: &[(&str, &str)]| {
+                stage.with_replicated_topic(
+                    &mut cluster.borrow_mut(),
+                    3 * LED_PARTITIONS,
+                    configs,
+                    |cluster, topic| wide_request_ms(stage, cluster, topic),
+                )
+            };
+            let (unflushed, flushed) = (median_ms(&[])?, median_ms(&[("flush.messages", "1")])?);
+            Ok(Figures::new([unflushed, flushed, flushed / unflushed]))
+        }),
+    }
+}
+
+/// Returns the median time of a request to all partitions that the first node leads.
+fn wide_request_ms(stage: &Stage<'_>, cluster: &Cluster, topic: &Topic) -> Result<f64> {
+    let address = cluster.addresses()[0];
+    let leaders = topic.leaders(address)?;
+    let led = Vec::from_iter((0..topic.partitions).filter(|index| leaders[*index as usize] == 0));
+    let frame = produce_frame(topic, &led, &PreparedBatch::new(BatchShape::single(VALUE_BYTES)), Acks::All)?;
+    let (mut connection, mut latencies) = (Connection::open(address)?, Latencies::new());
+    let counted_from = Instant::now() + stage.warm_up().time;
+    // A request that is slower than the whole phase still counts.
+    let mut is_over = false;
+    while !is_over {
+        let sent = Instant::now();
+        connection.send(&frame)?;
+        check_produced(connection.receive()?)?;
+        if sent >= counted_from {
+            latencies.record(sent.elapsed());
+            is_over = counted_from.elapsed() >= stage.scale.counted;
+        }
+    }
+    Ok(latencies.percentile_ms(50.0))
 }
 
 fn run(stage: &Stage<'_>) -> Result<Figures> {

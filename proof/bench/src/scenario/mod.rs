@@ -139,7 +139,8 @@ pub(crate) fn all() -> Vec<Scenario> {
     all.extend(requests::scenarios());
     all.extend(fetch::scenarios());
     all.extend(latency::scenarios());
-    all.extend([end_to_end::scenario(), cold_reader::scenario(), flush::scenario()]);
+    all.extend([end_to_end::scenario(), cold_reader::scenario()]);
+    all.extend(flush::scenarios());
     all.extend(recompress::scenarios());
     all.extend([transactions::scenario(), rebalance::scenario()]);
     all.push(tls::scenario());
