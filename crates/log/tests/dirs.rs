@@ -542,6 +542,85 @@ fn nothing_is_begun_where_a_folder_could_not_be_loaded() {
 }
 
 #[test]
+fn a_folder_that_was_not_loaded_keeps_its_log_start_and_is_still_recovered() {
+    let disk = SimulatedDisk::seeded(1);
+    let dirs = formatted(&disk, &["/a"]);
+    load(&dirs, 1);
+    checkpointed(&dirs);
+    drop(dirs);
+    disk.restart(Crash::Process);
+    disk.inject(Fault::always(Operation::Look, "00000000000000000000.log", io::ErrorKind::InvalidData));
+    let dirs = open(&disk, &["/a"]).unwrap();
+    assert_eq!(load(&dirs, 1).failed.len(), 1);
+    dirs.close(1, 1).unwrap();
+    drop(dirs);
+
+    disk.heal();
+    disk.restart(Crash::Process);
+    let dirs = open(&disk, &["/a"]).unwrap();
+    assert!(!dirs.directories()[0].was_clean());
+    load(&dirs, 1);
+    assert_eq!(dirs.get(&partition(0)).unwrap().log.log_start_offset(), 5);
+}
+
+/// Returns a disk after a crash, with a flushed and an unflushed segment that have no indexes.
+fn crashed_without_indexes() -> SimulatedDisk {
+    let disk = SimulatedDisk::seeded(1);
+    let dirs = formatted(&disk, &["/a"]);
+    load(&dirs, 1);
+    let replica = create(&dirs, 0);
+    replica.log.set_config(Arc::new(LogConfig { segment_bytes: 100, ..LogConfig::default() }));
+    ["a", "b"].iter().for_each(|value| append(&replica, value));
+    replica.log.flush(2).unwrap();
+    dirs.checkpoint_offsets().unwrap();
+    drop((replica, dirs));
+    disk.restart(Crash::Process);
+    let folder = Path::new("/a/topic-0");
+    for file in disk.list(folder).unwrap().iter().filter(|file| file.name.ends_with("index")) {
+        disk.remove(&folder.join(&file.name)).unwrap();
+    }
+    disk
+}
+
+#[test]
+fn a_log_is_recovered_on_a_volume_that_has_free_bytes_and_takes_no_index() {
+    let disk = crashed_without_indexes();
+    disk.inject(Fault::always(Operation::Write, "index", io::ErrorKind::QuotaExceeded));
+    let dirs = open(&disk, &["/a"]).unwrap();
+    assert_eq!(load(&dirs, 1).loaded, 1);
+    let log = dirs.get(&partition(0)).unwrap().log;
+    assert_eq!(values(&log, 0), [(0, "a".to_owned()), (1, "b".to_owned())]);
+}
+
+#[test]
+fn a_log_that_cannot_be_loaded_for_a_reason_that_passes_ends_the_start() {
+    let disk = crashed_without_indexes();
+    disk.inject(Fault::always(Operation::Open, "00000000000000000001.log", io::ErrorKind::QuotaExceeded));
+    let config_of = |_: &TopicPartition| Arc::new(LogConfig::default());
+    let loading = Loading { config_of: &config_of, except: &metadata(), threads: 1, now_ms: 0 };
+    assert!(open(&disk, &["/a"]).unwrap().load(&loading).unwrap_err().is_full());
+}
+
+#[test]
+fn a_truncation_that_comes_after_a_clean_stop_changes_nothing() {
+    let disk = SimulatedDisk::seeded(1);
+    let dirs = formatted(&disk, &["/a"]);
+    load(&dirs, 1);
+    let replica = create(&dirs, 0);
+    ["a", "b"].iter().for_each(|value| append(&replica, value));
+    dirs.close(1, 1).unwrap();
+    assert!(!replica.log.truncate_to(1, 0).unwrap());
+    replica.log.truncate_fully_and_start_at(7, 7, 0).unwrap();
+    drop((replica, dirs));
+
+    disk.restart(Crash::Power);
+    let dirs = open(&disk, &["/a"]).unwrap();
+    load(&dirs, 1);
+    let log = dirs.get(&partition(0)).unwrap().log;
+    assert_eq!(values(&log, 0), [(0, "a".to_owned()), (1, "b".to_owned())]);
+}
+
+#[test]
 fn a_folder_with_files_is_never_taken_for_a_new_one() {
     let disk = SimulatedDisk::seeded(1);
     let dirs = formatted(&disk, &["/a"]);

@@ -78,6 +78,9 @@ impl LogDirs {
     /// Loads every partition folder; removes those that wait for deletion. From now on a stop counts as
     /// unclean until [`close`](Self::close). A folder that cannot be loaded is reported and does not keep the
     /// others from it.
+    ///
+    /// # Errors
+    /// Also if a folder needs room or descriptors that are lacking. That passes, and only another start would load it.
     pub fn load(&self, loading: &Loading<'_>) -> Result<LoadReport, StorageError> {
         self.contents.write().reserved.insert(loading.except.clone());
         let mut folders = Vec::new();
@@ -102,6 +105,7 @@ impl LogDirs {
                     self.note_loss(&folder, &replica.log);
                     self.add_loaded(folder, replica, recovery, loading.now_ms, &mut report)
                 }
+                Err(error) if error.is_full() || error.is_shortage() => return Err(error),
                 Err(error) => {
                     self.note(&folder.directory, &error);
                     self.note_failed(&folder);
@@ -163,6 +167,7 @@ impl LogDirs {
                 directory: Arc::clone(&folder.directory),
                 topic_id: topic_id.map(|metadata| metadata.topic_id),
                 path: folder.path.clone(),
+                log_start_offset: folder.offsets.log_starts.get(&folder.partition),
             };
             self.contents.write().failed.insert(folder.partition.clone(), failed);
         }

@@ -75,6 +75,8 @@ pub struct FailedReplica {
     /// The topic's id, where the folder still says it.
     pub topic_id: Option<Uuid>,
     path: PathBuf,
+    /// Its entry in the checkpoint. Without that, a later start would bring deleted records back.
+    log_start_offset: Option<i64>,
 }
 
 /// The logs in all directories, by the part that they play.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::checkpoints::Checkpoints;
-use super::{LogDirectory, LogDirs, Replica, in_parallel};
+use super::{FailedReplica, LogDirectory, LogDirs, Replica, in_parallel};
 use crate::checkpoint::OffsetTable;
 use crate::error::StorageError;
 use crate::log::Log;
@@ -170,8 +170,9 @@ impl LogDirs {
         self.write_checkpoints(directory)?;
         self.write_high_watermarks(directory)?;
         // The next start has to look at a log that failed, since what it has on the disk contradicts itself,
-        // and at one that misses records.
-        if logs.iter().any(|log| log.is_failed() || log.first_missing_offset().is_some()) {
+        // at one that misses records, and at one that has not been recovered since a crash.
+        let has_unrecovered = !directory.was_clean() && !self.failed_in(directory).is_empty();
+        if has_unrecovered || logs.iter().any(|log| log.is_failed() || log.first_missing_offset().is_some()) {
             return self.remove_summaries(directory);
         }
         journal.map_or(Ok(()), |journal| journal.remove(&*self.disk))?;
@@ -208,7 +209,19 @@ impl LogDirs {
         for (name, log) in leaving.into_iter().filter(|(_, log)| self.disk.sync_dir(&log.dir()).is_err()) {
             starts.insert(&name.topic, name.partition, log.log_start_offset());
         }
+        for (name, failed) in self.failed_in(directory) {
+            if let Some(offset) = failed.log_start_offset {
+                starts.insert(&name.topic, name.partition, offset);
+            }
+        }
         starts
+    }
+
+    /// Returns the directory's folders that could not be loaded.
+    fn failed_in(&self, directory: &Arc<LogDirectory>) -> Vec<(TopicPartition, FailedReplica)> {
+        let contents = self.contents.read();
+        let here = contents.failed.iter().filter(|(_, failed)| Arc::ptr_eq(&failed.directory, directory));
+        here.map(|(name, failed)| (name.clone(), failed.clone())).collect()
     }
 
     fn write_high_watermarks(&self, directory: &Arc<LogDirectory>) -> Result<(), StorageError> {

@@ -90,15 +90,17 @@ impl Recovery<'_> {
                 continue;
             }
             let path = segment.file().path();
-            if !self.has_room() {
+            let rebuild = || segment.rebuild_indexes(self.opening.config.index_interval_bytes);
+            let is_rebuilt = match self.has_room().then(rebuild) {
+                Some(Err(error)) if error.is_full() => false,
+                rebuilt => rebuilt.transpose()?.is_some(),
+            };
+            if !is_rebuilt {
                 self.report.repairs.push(format!("{} has no index, and no room for one", path.display()));
                 *segment = Arc::new(segment.without_indexes(self.home)?);
-                continue;
-            }
-            if is_missing {
+            } else if is_missing {
                 self.report.repairs.push(format!("{} had no index and was read to make it", path.display()));
             }
-            segment.rebuild_indexes(self.opening.config.index_interval_bytes)?;
         }
         Ok(())
     }

@@ -252,12 +252,9 @@ impl Log {
 
     /// Removes all local records and goes on at `start`.
     pub fn start_from_tier(&self, start: &TierStart, now_ms: i64) -> Result<(), StorageError> {
-        let exclusion = self.flush.exclude();
+        let Some(exclusion) = self.exclude_flushes_if_open() else { return Ok(()) };
         self.leave_journal(&exclusion)?;
         let mut state = self.lock();
-        if state.is_closed {
-            return Ok(());
-        }
         exclusion.set_recovery_point(start.offset);
         self.journaled.note_cut(i64::MIN);
         self.cuts.fetch_add(1, Ordering::AcqRel);

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::MutexGuard;
 
+use super::flush::Exclusion;
 use super::recover::ProducerLoader;
 use super::{Log, NO_GAP, State, floor};
 use crate::epochs::LEADER_EPOCH_CHECKPOINT;
@@ -40,8 +41,9 @@ impl Log {
     /// Makes the copy that [`truncate_to`](Self::truncate_to) would make, which may take seconds. Call it before
     /// taking locks that others wait for. It changes nothing in the log.
     pub fn prepare_truncation(&self, offset: i64) -> PreparedTruncation<'_> {
-        if offset < self.high_watermark() {
-            let _exclusion = self.flush.exclude();
+        if offset < self.high_watermark()
+            && let Some(_exclusion) = self.exclude_flushes_if_open()
+        {
             // The truncation meets the same error, and reports it.
             let copy = self.copy_below(offset).unwrap_or_default();
             *self.prepared.lock() = copy;
@@ -50,12 +52,13 @@ impl Log {
     }
 
     /// Removes all records from `offset` on; the next record gets that offset. Whether anything was removed.
-    /// Everything that follows from the records goes back with them: indexes, leader epochs, producer state.
+    /// Everything that follows from the records goes back with them: indexes, leader epochs, producer state. A closed
+    /// log stays as it is.
     ///
     /// # Errors
     /// The log is as it was if [`StorageError::postpones_truncation`]; otherwise it must not be used any more.
     pub fn truncate_to(&self, offset: i64, now_ms: i64) -> Result<bool, StorageError> {
-        let exclusion = self.flush.exclude();
+        let Some(exclusion) = self.exclude_flushes_if_open() else { return Ok(false) };
         if offset < self.log_end_offset() {
             self.leave_journal(&exclusion)?;
         }
@@ -93,6 +96,12 @@ impl Log {
         result.map(|()| true).map_err(|error| self.failed(error))
     }
 
+    /// `None` if the log is closed. A helper thread may get to a truncation after a clean stop, and the next start would
+    /// trust the checkpoints and the summary of the log as it was.
+    pub(super) fn exclude_flushes_if_open(&self) -> Option<Exclusion<'_>> {
+        Some(self.flush.exclude()).filter(|_| !self.lock().is_closed)
+    }
+
     fn copy_below(&self, offset: i64) -> Result<Option<ShortenedCopy>, StorageError> {
         let segments = self.segments.load_full();
         if offset < segments[0].base_offset() {
@@ -121,7 +130,7 @@ impl Log {
         log_start_offset: i64,
         now_ms: i64,
     ) -> Result<(), StorageError> {
-        let exclusion = self.flush.exclude();
+        let Some(exclusion) = self.exclude_flushes_if_open() else { return Ok(()) };
         self.leave_journal(&exclusion)?;
         let mut state = self.lock();
         exclusion.set_recovery_point(offset);

@@ -146,9 +146,7 @@ impl Segment {
             }
             Ok(ControlFlow::Continue(()))
         })?;
-        self.time_index.append(largest)?;
-        self.offset_index.finish()?;
-        self.time_index.finish()
+        self.finish_indexes(largest)
     }
 
     /// Returns this segment without its offset and time index. The next start notices that and
@@ -187,9 +185,15 @@ impl Segment {
         if !has_indexes {
             return self.remove_indexes();
         }
-        if largest.timestamp >= 0 {
-            self.time_index.append(largest)?;
+        match self.finish_indexes(largest) {
+            // A volume with free bytes may still refuse them, for lack of inodes or of quota.
+            Err(error) if error.is_full() => self.remove_indexes(),
+            finished => finished,
         }
+    }
+
+    fn finish_indexes(&self, largest: TimestampOffset) -> Result<(), StorageError> {
+        self.time_index.append(largest)?;
         self.offset_index.finish()?;
         self.time_index.finish()
     }
