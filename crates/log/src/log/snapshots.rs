@@ -44,6 +44,12 @@ impl Snapshots {
         if offset <= self.last_offset || self.offsets.contains(&offset) {
             return Ok(());
         }
+        self.write(home, states)
+    }
+
+    /// Writes the state's snapshot, which may be older than others.
+    pub(super) fn write(&mut self, home: &Home, states: &ProducerStates) -> Result<(), StorageError> {
+        let offset = states.end_offset();
         let path = path(home, offset);
         let bytes = snapshot::write(states);
         home.on("write", &path, |disk| {
@@ -58,7 +64,7 @@ impl Snapshots {
         })?;
         home.name_changed();
         self.offsets.insert(offset);
-        self.last_offset = offset;
+        self.last_offset = self.last_offset.max(offset);
         self.unsynced.insert(offset);
         Ok(())
     }

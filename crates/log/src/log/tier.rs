@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 
 use super::recover::ProducerLoader;
-use super::snapshots::Snapshots;
+use super::snapshots::{self, Snapshots};
 use super::{DeletedSegments, Log, NO_GAP, State};
 use crate::epochs::EpochStart;
 use crate::error::{START_FROM_TIER, StorageError};
@@ -232,11 +232,16 @@ impl Log {
             self.sync_range(self.recovery_point().min(offset), offset).map_err(|e| self.failed(e))?;
         }
         let mut evicted = DeletedSegments { log_start_offset: self.log_start_offset(), ..Default::default() };
-        loop {
+        let second_base_offset = || self.segments.load().get(1).map(|second| second.base_offset());
+        while let Some(next) = second_base_offset().filter(|next| *next <= offset) {
+            self.restore_snapshot(next, seen)?;
             let mut state = self.lock();
-            let next = self.segments.load().get(1).map_or(i64::MAX, |next| next.base_offset());
-            if next > offset || !self.is_uncut(&state, seen.cuts) || !self.config.load().is_tiered {
-                return Ok(evicted);
+            if !self.is_uncut(&state, seen.cuts) || !self.config.load().is_tiered {
+                break;
+            }
+            // Retention has taken the first segment meanwhile.
+            if second_base_offset() != Some(next) {
+                continue;
             }
             evicted.bytes +=
                 self.delete_first(&mut state, 1, true, now_ms).map_err(|e| self.failed(e))?.bytes;
@@ -248,6 +253,30 @@ impl Log {
             // A segment that came back after a loss of power without its successor would hide a hole.
             self.home.sync_names().map_err(|e| self.failed(e))?;
         }
+        Ok(evicted)
+    }
+
+    /// Writes the snapshot at a segment's base offset again if a crash has taken it. Once the segments before it are
+    /// evicted, only that snapshot knows their open transactions, and a recovery would miss their aborts without it.
+    fn restore_snapshot(&self, offset: i64, seen: &LocalSegments) -> Result<(), StorageError> {
+        match snapshots::read(&self.home, offset) {
+            Err(error) if error.is_damage() || error.is_not_found() => {}
+            read => return read.map(drop),
+        }
+        let producers = self.producers_at(offset);
+        let mut state = self.lock();
+        // An error may be that of a truncation during the read.
+        if !self.is_uncut(&state, seen.cuts) {
+            return Ok(());
+        }
+        let producers = producers?;
+        if producers.len() == 0 {
+            return Ok(());
+        }
+        state.snapshots.write(&self.home, &producers)?;
+        drop(state);
+        let synced = snapshots::sync(&self.home, offset).and_then(|()| self.home.sync_names());
+        synced.map_err(|error| self.failed(error))
     }
 
     /// Removes all local records and goes on at `start`.
@@ -285,7 +314,7 @@ impl Log {
         state.producers = ProducerStates::from_snapshot(start.offset, start.producers.clone(), i64::MIN);
         state.snapshots.set_last_offset(-1);
         state.snapshots.take(&self.home, &state.producers)?;
-        super::snapshots::sync(&self.home, start.offset)?;
+        snapshots::sync(&self.home, start.offset)?;
         {
             let mut epochs = self.epochs.write();
             epochs.clear();
