@@ -123,6 +123,25 @@ fn recovery_rebuilds_a_transaction_index_that_a_power_loss_has_torn() {
 }
 
 #[test]
+fn the_abort_of_an_evicted_transaction_is_recovered_although_a_crash_took_its_snapshot() {
+    let config = || LogConfig { segment_bytes: 100, is_tiered: true, ..LogConfig::default() };
+    let (disk, log) = new_log(config());
+    append(&log, transactional((1, 0), 0, &["a"])).unwrap();
+    log.append_as_leader(&[marker((1, 0), true, 0)], LeaderAppend::coordinator(0, 0)).unwrap();
+    let aborted = log.aborted_transactions(0, 2).unwrap();
+    assert_eq!((log.segment_base_offsets(), aborted.len()), (vec![0, 1], 1));
+    drop(log);
+    disk.remove(&Path::new(DIR).join("00000000000000000001.snapshot")).unwrap();
+    let recover =
+        || open_simulated(&disk, LogOpening { was_clean: false, recovery_point: 1, ..with(config()) }).0;
+
+    let log = recover();
+    assert_eq!(log.evict(&log.local_segments(0).unwrap(), 1, 0).unwrap().count, 1);
+    drop(log);
+    assert_eq!(recover().aborted_transactions(0, 2).unwrap(), aborted);
+}
+
+#[test]
 fn a_batch_that_its_marker_overtook_is_refused_for_its_epoch() {
     let (_, log) = new_log(LogConfig::default());
     append(&log, transactional((1, 0), 0, &["a"])).unwrap();
