@@ -427,7 +427,9 @@ fn a_topic_that_is_deleted_while_the_store_is_away_leaves_the_right_store() {
     assert_eq!((entries(&store).len(), it.local_segments()[0]), (0, 0));
 
     fs::rename(&away, &store).unwrap();
-    until("only the new topic's segment", || it.remote_segments().len() == 1 && it.local_segments() == [5]);
+    // The records are two batches, and the log may roll between them.
+    let has_one_topic = || it.remote_segments().windows(2).all(|two| two[0].parent() == two[1].parent());
+    until("only the new topic's segments", || it.local_segments() == [5] && has_one_topic());
     it.assert_holds(0..5);
 }
 

@@ -34,7 +34,18 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ("client", &["net", "security", "login"]),
     (
         "broker",
-        &["quorum", "controller", "replica", "coordinator", "security", "log", "net", "http", "login"],
+        &[
+            "quorum",
+            "controller",
+            "replica",
+            "coordinator",
+            "security",
+            "system",
+            "log",
+            "net",
+            "http",
+            "login",
+        ],
     ),
     ("formats", &[]),
     ("serdes", &["formats", "net", "http"]),
@@ -69,7 +80,7 @@ const PROGRAMS: &[(&str, &[&str])] = &[
         ],
     ),
     ("embedded", &["node", "broker", "client", "log", "net"]),
-    ("remote", &["log", "net", "http"]),
+    ("remote", &["system", "log", "net", "http"]),
     ("filter", &["formats"]),
     (
         "console",
