@@ -13,7 +13,7 @@ use super::duration;
 use super::health::note_unchecked_disks;
 use crate::connection::Connection;
 use crate::count::counted;
-use crate::failure::{Context, Failure};
+use crate::failure::{Context, Failure, note};
 use crate::output::Output;
 use crate::progress_line::ProgressLine;
 
@@ -165,7 +165,11 @@ impl Restart {
         };
         let waited = timeout(self.timeout, restart::until_healthy(admin, brokers, &mut waiting)).await;
         waited.map_err(|_| Failure::new(format!("the cluster has not become healthy: {last}")))??;
-        note_unchecked_disks(&health::check(admin, brokers).await?);
+        // The cluster was healthy, so a failure of this last look must not end the restart.
+        match health::check(admin, brokers).await {
+            Ok(findings) => note_unchecked_disks(&findings),
+            Err(error) => note(&format!("it is not known whether all disks were checked: {error}")),
+        }
         Ok(())
     }
 }
