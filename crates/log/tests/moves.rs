@@ -326,6 +326,21 @@ fn a_replica_that_is_deleted_while_its_move_is_finished_stays_so() {
     assert_eq!((replica.topic_id, values(&replica.log, 0).len()), (Some(Uuid::from_u128(8)), 2));
 }
 
+#[test]
+fn a_replica_that_is_deleted_while_it_is_copied_for_a_truncation_is_not_cut() {
+    let interposed = InterposedDisk::new(&SimulatedDisk::seeded(1));
+    let dirs = Arc::new(formatted_on(Arc::new(interposed.clone()), &["/a"]));
+    load(&dirs, 1);
+    let replica = create(&dirs, 0);
+    ["a", "b"].iter().for_each(|value| append(&replica, value));
+    replica.log.advance_high_watermark(2);
+    let deleting = dirs.clone();
+    interposed.during(Moment::FileRead, ".log", move || assert!(deleting.delete(&partition(0), 0).unwrap()));
+    assert!(!replica.log.truncate_to(1, 0).unwrap());
+    assert!(interposed.is_done());
+    assert_eq!(replica.log.log_end_offset(), 2);
+}
+
 /// The clean stop must leave what it marks as clean.
 #[test]
 fn a_stop_while_a_move_is_finished_leaves_it_for_the_next_start() {

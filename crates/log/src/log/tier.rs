@@ -281,14 +281,7 @@ impl Log {
 
     /// Removes all local records and goes on at `start`.
     pub fn start_from_tier(&self, start: &TierStart, now_ms: i64) -> Result<(), StorageError> {
-        let Some(exclusion) = self.exclude_flushes_if_open() else { return Ok(()) };
-        self.leave_journal(&exclusion)?;
-        let mut state = self.lock();
-        exclusion.set_recovery_point(start.offset);
-        self.journaled.note_cut(i64::MIN);
-        self.cuts.fetch_add(1, Ordering::AcqRel);
-        self.gap.store(NO_GAP, Ordering::Release);
-        state.is_changed = true;
+        let Some((exclusion, mut state)) = self.begin_emptying(start.offset)? else { return Ok(()) };
         let _withdrawal = self.begin_withdrawal();
         let old_start_offset = self.log_start_offset();
         match self.replace_with(&mut state, start, now_ms) {

@@ -70,6 +70,10 @@ impl Log {
             Some(Err(error)) if error.is_not_found() => self.copy_below(offset)?,
             copied => copied.transpose()?.flatten(),
         };
+        // A deletion or a move closes the log without waiting for the exclusion.
+        if state.is_closed {
+            return Ok(false);
+        }
         // The producer state at a remote offset is not known here, so the replica starts over.
         let offset = if self.is_remote(offset) { self.log_start_offset() } else { offset };
         self.compacted_to.fetch_min(offset, Ordering::AcqRel);
@@ -98,8 +102,28 @@ impl Log {
 
     /// `None` if the log is closed. A helper thread may get to a truncation after a clean stop, and the next start would
     /// trust the checkpoints and the summary of the log as it was.
-    pub(super) fn exclude_flushes_if_open(&self) -> Option<Exclusion<'_>> {
+    fn exclude_flushes_if_open(&self) -> Option<Exclusion<'_>> {
         Some(self.flush.exclude()).filter(|_| !self.lock().is_closed)
+    }
+
+    /// Begins the removal of all records, after which the log ends at `offset`. `None` if the log is closed.
+    pub(super) fn begin_emptying(
+        &self,
+        offset: i64,
+    ) -> Result<Option<(Exclusion<'_>, MutexGuard<'_, State>)>, StorageError> {
+        let Some(exclusion) = self.exclude_flushes_if_open() else { return Ok(None) };
+        self.leave_journal(&exclusion)?;
+        let mut state = self.lock();
+        // A deletion or a move closes the log without waiting for the exclusion.
+        if state.is_closed {
+            return Ok(None);
+        }
+        exclusion.set_recovery_point(offset);
+        self.journaled.note_cut(i64::MIN);
+        self.cuts.fetch_add(1, Ordering::AcqRel);
+        self.gap.store(NO_GAP, Ordering::Release);
+        state.is_changed = true;
+        Ok(Some((exclusion, state)))
     }
 
     fn copy_below(&self, offset: i64) -> Result<Option<ShortenedCopy>, StorageError> {
@@ -130,15 +154,8 @@ impl Log {
         log_start_offset: i64,
         now_ms: i64,
     ) -> Result<(), StorageError> {
-        let Some(exclusion) = self.exclude_flushes_if_open() else { return Ok(()) };
-        self.leave_journal(&exclusion)?;
-        let mut state = self.lock();
-        exclusion.set_recovery_point(offset);
-        self.journaled.note_cut(i64::MIN);
-        self.cuts.fetch_add(1, Ordering::AcqRel);
-        self.gap.store(NO_GAP, Ordering::Release);
+        let Some((_exclusion, mut state)) = self.begin_emptying(offset)? else { return Ok(()) };
         self.compacted_to.store(log_start_offset.min(offset), Ordering::Release);
-        state.is_changed = true;
         let _withdrawal = self.begin_withdrawal();
         self.start_at(&mut state, offset, log_start_offset.min(offset), now_ms)
             .map_err(|error| self.failed(error))

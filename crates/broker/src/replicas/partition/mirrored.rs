@@ -154,6 +154,10 @@ impl Partition {
         }
         self.truncated_in_epoch.store(leader_epoch, Ordering::Release);
         self.truncate_to(offset).map_err(|error| error.error_code())?;
+        // A log that is closed for a move stays as it is. The mirror asks again.
+        if log.log_end_offset() > offset {
+            return Err(ErrorCode::KAFKA_STORAGE_ERROR);
+        }
         log.assign_epoch(leader_epoch);
         self.wake_all();
         Ok(leader_epoch)
