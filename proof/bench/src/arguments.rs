@@ -54,6 +54,11 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "FILE")]
     pub(crate) klamm: Option<PathBuf>,
 
+    /// A second binary of Klamm, such as the static one or an earlier release, which takes turns with the first.
+    /// The scenarios of the client and of Streams run the same libraries in both turns
+    #[arg(long, value_name = "FILE")]
+    pub(crate) other_build: Option<PathBuf>,
+
     /// Where the brokers' data goes; the system's folder for temporary files if not given
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
@@ -122,9 +127,11 @@ impl Arguments {
 
     pub(crate) fn plan(&self) -> Plan {
         let klamm = (!self.without_klamm).then_some(Target::Klamm);
+        let other_build = self.other_build.as_ref().map(|_| Target::OtherBuild);
+        let against = self.against.iter().copied().filter(|target| Some(*target) != other_build);
         let usual = if self.quick { Scale::quick() } else { Scale::full() };
         Plan {
-            targets: klamm.into_iter().chain(self.against.iter().copied()).collect(),
+            targets: klamm.into_iter().chain(other_build).chain(against).collect(),
             rounds: self.rounds(),
             scale: match self.seconds {
                 Some(seconds) => usual.lasting(Duration::from_secs(seconds.into())),

@@ -34,7 +34,7 @@ use crate::arguments::{Arguments, Mode};
 use crate::failure::{Failure, Result};
 use crate::machine::Machine;
 use crate::results::Results;
-use crate::target::{Launcher, named_or_built};
+use crate::target::{Launcher, existing, named_or_built};
 
 fn main() -> ExitCode {
     match run(&Arguments::parse()) {
@@ -66,7 +66,8 @@ fn run(arguments: &Arguments) -> Result<()> {
 fn compare(arguments: &Arguments) -> Result<()> {
     let scenarios = arguments.scenarios()?;
     process::raise_descriptor_limit()?;
-    let launcher = Launcher { klamm: klamm_binary(arguments)?, folder: arguments.data_folder() };
+    let other_build = arguments.other_build.as_deref().map(existing).transpose()?;
+    let launcher = Launcher { klamm: klamm_binary(arguments)?, other_build, folder: arguments.data_folder() };
     let stored = arguments.rest_from.iter().map(|path| read_json(path)).collect::<Result<Vec<_>>>()?;
     // A page of earlier figures alone names their machine.
     let earlier = stored.first().filter(|_| scenarios.is_empty());

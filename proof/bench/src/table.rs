@@ -9,13 +9,18 @@ const METHOD: &str = include_str!("method.md");
 /// Causes found by profiles, kept by hand: a run measures them anew and does not know why.
 const CAUSES: &str = include_str!("causes.md");
 const HEAD: [&str; 7] = ["", "", "Klamm", "Apache Kafka", "floor", "to Kafka", "to the floor"];
+const OTHER_BUILD_HEAD: [&str; 2] = ["other build", "to the other build"];
 
 /// The rows as a Markdown table that can be read as plain text too.
 pub(crate) fn markdown(results: &Results) -> String {
-    let mut lines = vec![HEAD.map(str::to_owned)];
+    let has_other_build = results.rows.iter().any(|row| row.series(Target::OtherBuild).is_some());
+    let line = |usual: [String; 7], other_build: [String; 2]| {
+        Vec::from_iter(usual.into_iter().chain(other_build.into_iter().filter(|_| has_other_build)))
+    };
+    let mut lines = vec![line(HEAD.map(str::to_owned), OTHER_BUILD_HEAD.map(str::to_owned))];
     let mut previous = "";
     for row in &results.rows {
-        lines.push(cells(row, row.scenario != previous));
+        lines.push(line(cells(row, row.scenario != previous), other_build_cells(row)));
         previous = &row.scenario;
     }
     aligned(&lines)
@@ -92,6 +97,11 @@ fn cells(row: &Row, is_first: bool) -> [String; 7] {
     ]
 }
 
+fn other_build_cells(row: &Row) -> [String; 2] {
+    let figure = row.series(Target::OtherBuild).map(series_cell).unwrap_or_default();
+    [figure, ratio_cell(row.ratio(Target::OtherBuild), None)]
+}
+
 pub(crate) fn series_cell(series: &Series) -> String {
     let mark = if series.is_driver_bound { "*" } else { "" };
     match series.spread() {
@@ -130,9 +140,9 @@ pub(crate) fn thousands(value: i64) -> String {
 }
 
 /// Lines of a table, each column as wide as its widest cell.
-fn aligned(lines: &[[String; 7]]) -> String {
+fn aligned(lines: &[Vec<String>]) -> String {
     let width = |column: usize| lines.iter().map(|line| line[column].chars().count()).max().unwrap_or(0);
-    let widths: Vec<usize> = (0..7).map(width).collect();
+    let widths: Vec<usize> = (0..lines.first().map_or(0, Vec::len)).map(width).collect();
     let mut table = String::new();
     for (number, line) in lines.iter().enumerate() {
         let padded = line.iter().zip(&widths).map(|(cell, width)| format!(" {cell:<width$} |"));
@@ -171,6 +181,17 @@ mod tests {
         assert_eq!(ratio_cell(Some(0.25), Some(Goal::AtMost(0.2))), "0.25 (not ≤ 0.2)");
         assert_eq!(ratio_cell(Some(7.0), Some(Goal::AtLeast(6.0))), "7.00 (≥ 6)");
         assert_eq!(ratio_cell(None, Some(Goal::AtLeast(6.0))), "");
+    }
+
+    #[test]
+    fn another_build_has_columns_only_if_it_was_measured() {
+        let scenario = &crate::scenario::all()[0];
+        let mut row = Row::new(scenario, &scenario.metrics[0]);
+        row.set(Target::Klamm, vec![0.3], false);
+        let table = |row: &Row| markdown(&Results { rows: vec![row.clone()], ..Results::default() });
+        assert!(!table(&row).contains("other build"));
+        row.set(Target::OtherBuild, vec![0.6], false);
+        assert!(table(&row).replace(' ', "").ends_with("|0.60|0.50|\n"), "{}", table(&row));
     }
 
     #[test]

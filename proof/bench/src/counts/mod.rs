@@ -59,8 +59,11 @@ impl Counts {
     pub(crate) fn run(&self) -> Result<()> {
         let baseline = (!self.rewrite).then(|| crate::read_json(&self.baseline)).transpose()?;
         let folder = tempfile::tempdir()?;
-        let launcher =
-            Launcher { klamm: named_or_built(self.klamm.as_deref())?, folder: folder.path().into() };
+        let launcher = Launcher {
+            klamm: named_or_built(self.klamm.as_deref())?,
+            other_build: None,
+            folder: folder.path().into(),
+        };
         let counts = count(&launcher)?;
         println!("{counts:#}");
         match baseline {

@@ -1,5 +1,5 @@
-//! The headline set: the everyday load on one cluster of Klamm and then on one of Apache Kafka, within a
-//! limit of time, and the part of `docs/performance.md` that shows it.
+//! The headline set: the everyday load on a cluster of Klamm, of its static binary and of Apache Kafka in turn,
+//! within a limit of time, and the part of `docs/performance.md` that shows it.
 //!
 //! Results are saved after every measurement. One that fails or does not fit is named on the page, and the
 //! others go on.
@@ -19,12 +19,13 @@ use klamm_peers::everyday::Clients;
 use crate::failure::{Failure, Result};
 use crate::machine::{Machine, said};
 use crate::process::raise_descriptor_limit;
-use crate::target::{KAFKA_VERSION, Launcher, Target, named_or_built};
+use crate::target::{KAFKA_VERSION, Launcher, Target, existing, named_or_built};
 use saved::{Saved, Side};
 use turn::Turn;
 
-/// Klamm's turn ends when this share of the time is over. Kafka needs more, for its start and its warm-up.
-const KLAMM_SHARE: f64 = 0.42;
+/// The turns divide the time by these weights. Kafka needs more, for its start and its warm-up.
+const KLAMM_WEIGHT: f64 = 0.42;
+const KAFKA_WEIGHT: f64 = 0.58;
 /// Time that is kept for deleting the clusters' files. A slow disk takes longer, but the page is written by then.
 const CLEAN_UP: Duration = Duration::from_secs(30);
 
@@ -34,6 +35,10 @@ pub(crate) struct Headline {
     /// The broker's binary; without it the release build is made and taken
     #[arg(long, value_name = "FILE")]
     klamm: Option<PathBuf>,
+
+    /// The static binary of a release, which gets a turn and a column of its own
+    #[arg(long = "static", value_name = "FILE", required_if_eq("only", "static"))]
+    static_binary: Option<PathBuf>,
 
     /// The limit of time; measurements that do not fit are left out, and named
     #[arg(long, value_name = "N", default_value_t = 14, value_parser = clap::value_parser!(u32).range(1..))]
@@ -47,8 +52,8 @@ pub(crate) struct Headline {
     #[arg(long, value_name = "S", default_value_t = 240)]
     warm_up: u32,
 
-    /// Measure only this broker, and keep the other's saved results; the page then says so
-    #[arg(long, value_parser = ["klamm", "kafka"])]
+    /// Measure only this broker, and keep the others' saved results; the page then says so
+    #[arg(long, value_parser = ["klamm", "static", "kafka"])]
     only: Option<String>,
 
     /// Measure nothing: write the page and its charts from the saved results
@@ -82,10 +87,33 @@ impl Headline {
         }
     }
 
+    /// Returns the targets in their order, each with the share of the time at which its turn ends.
+    fn turns(&self) -> Vec<(Target, f64)> {
+        let mut turns = vec![
+            ("klamm", Target::Klamm, KLAMM_WEIGHT),
+            ("static", Target::OtherBuild, KLAMM_WEIGHT),
+            ("kafka", Target::Kafka, KAFKA_WEIGHT),
+        ];
+        turns.retain(|(_, target, _)| *target != Target::OtherBuild || self.static_binary.is_some());
+        turns.retain(|(name, ..)| self.only.as_ref().is_none_or(|only| only == name));
+        let total: f64 = turns.iter().map(|(.., weight)| weight).sum();
+        let mut used = 0.0;
+        let with_share = |(_, target, weight): (&str, Target, f64)| {
+            used += weight;
+            (target, used / total)
+        };
+        turns.into_iter().map(with_share).collect()
+    }
+
     /// Returns how many measurements failed.
     fn measure(&self, saved: &mut Saved) -> Result<usize> {
         raise_descriptor_limit()?;
-        let launcher = Launcher { klamm: named_or_built(self.klamm.as_deref())?, folder: self.data.clone() };
+        let other_build = self.static_binary.as_deref().map(existing).transpose()?;
+        let launcher = Launcher {
+            klamm: named_or_built(self.klamm.as_deref())?,
+            other_build,
+            folder: self.data.clone(),
+        };
         Clients::Plain.command()?;
         let machine = Machine::look();
         (saved.machine, saved.machine_cores) = (machine.to_string(), machine.cores);
@@ -93,19 +121,15 @@ impl Headline {
         let run = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         // Deleting many files slows the creation of others, so all folders stay until the end.
         let (mut folders, mut failures) = (Vec::new(), 0);
-        for (name, target) in [("klamm", Target::Klamm), ("kafka", Target::Kafka)] {
-            if self.only.as_ref().is_some_and(|only| only != name) {
-                continue;
-            }
-            let is_shared = target == Target::Klamm && self.only.is_none();
+        for (target, share) in self.turns() {
             let version = match target {
-                Target::Klamm => said(&launcher.klamm.to_string_lossy(), &["--version"]),
-                _ => KAFKA_VERSION.to_owned(),
+                Target::Kafka => KAFKA_VERSION.to_owned(),
+                _ => said(&launcher.binary(target)?.to_string_lossy(), &["--version"]),
             };
             let (seconds, warm_up_cap) = (self.seconds, self.warm_up);
             *saved.side_mut(target) = Side { run, version, seconds, warm_up_cap, ..Side::default() };
             saved.write(&self.json)?;
-            let deadline = began + if is_shared { limit.mul_f64(KLAMM_SHARE) } else { limit - CLEAN_UP };
+            let deadline = began + limit.mul_f64(share).min(limit - CLEAN_UP);
             let mut turn = Turn { target, began, deadline, saved, path: &self.json, failures: 0 };
             folders.extend(turn.run(&launcher)?);
             failures += turn.failures;

@@ -15,6 +15,8 @@ const BEGIN: &str = "<!-- `klamm-bench headline` writes from here -->\n";
 const END: &str = "<!-- to here -->\n";
 const LATENCY_CHART: &str = "images/latency-by-load.svg";
 const CPU_CHART: &str = "images/cpu-by-partitions.svg";
+const HEAD: &str = "| | Klamm | Apache Kafka | Klamm ÷ Kafka |\n|---|---|---|---|\n";
+const HEAD_WITH_STATIC: &str = "| | Klamm | Static binary | Apache Kafka | Klamm ÷ Kafka | Static ÷ Kafka |\n|---|---|---|---|---|---|\n";
 const USUAL: (u32, i32) = (RATE, PARTITIONS);
 const NOT_MEASURED: &str = "not measured";
 /// Nodes and clients that take this share of the machine's cores have used it up.
@@ -50,21 +52,29 @@ fn around_marks(path: &Path) -> Result<(String, String)> {
 }
 
 fn table(saved: &Saved) -> String {
-    let mut table = "| | Klamm | Apache Kafka | Klamm ÷ Kafka |\n|---|---|---|---|\n".to_owned();
+    let (sides, head) = match saved.static_binary.has_run() {
+        true => (vec![&saved.klamm, &saved.static_binary, &saved.kafka], HEAD_WITH_STATIC),
+        false => (vec![&saved.klamm, &saved.kafka], HEAD),
+    };
+    let mut table = head.to_owned();
     let row = |name: &str, load, of| {
-        let series = [&saved.klamm, &saved.kafka].map(|side| side.series(load, of));
-        let cells =
-            series.each_ref().map(|series| series.as_ref().map_or(NOT_MEASURED.to_owned(), series_cell));
-        line(name, cells, series.map(|series| Some(series?.median())))
+        let cell = |side: &&Side| match side.series(load, of) {
+            Some(series) => Cell { text: series_cell(&series), value: Some(series.median()) },
+            None => Cell { text: NOT_MEASURED.to_owned(), value: None },
+        };
+        line(name, &Vec::from_iter(sides.iter().map(cell)))
     };
     let cores: fn(&Round) -> f64 = |round| round.cores;
     table += &row(&format!("Cores at {} records/s", count(RATE)), USUAL, cores);
     table += &row("Median latency at that rate, ms", USUAL, |round| round.p50_ms);
     table += &row("99th percentile at that rate, ms", USUAL, |round| round.p99_ms);
     table += &row("Memory at that rate, MiB", USUAL, |round| round.mib);
-    let limits = [&saved.klamm, &saved.kafka].map(|side| ladder::limit(&side.ladder()));
+    let limit = |side: &&Side| {
+        let (held, failed) = ladder::limit(&side.ladder());
+        Cell { text: limit_cell((held, failed)), value: failed.and(held).map(f64::from) }
+    };
     let name = format!("Most records/s with a 99th percentile below {P99_MS_MAX} ms");
-    table += &line(&name, limits.map(limit_cell), limits.map(|(held, above)| above.and(held).map(f64::from)));
+    table += &line(&name, &Vec::from_iter(sides.iter().map(limit)));
     for size in SIZES {
         let name = format!("Cores at {SLOW_RATE} records/s into {} partitions", count(size));
         table += &row(&name, (SLOW_RATE, size), cores);
@@ -72,9 +82,20 @@ fn table(saved: &Saved) -> String {
     table + &row("Median latency of a lone record, ms", (LONE_RATE, PARTITIONS), |round| round.p50_ms)
 }
 
-fn line(name: &str, [klamm, kafka]: [String; 2], [ours, theirs]: [Option<f64>; 2]) -> String {
-    let ratio = ours.zip(theirs).map(|(ours, theirs)| format!("{:.2}", ours / theirs)).unwrap_or_default();
-    format!("| {name} | {klamm} | {kafka} | {ratio} |\n")
+/// One broker's figure in the table.
+struct Cell {
+    text: String,
+    /// What the ratio is computed from; `None` if the figure is missing, or only a bound.
+    value: Option<f64>,
+}
+
+/// Returns a row with these cells, and then the ratio of each to the last, which is Kafka's.
+fn line(name: &str, cells: &[Cell]) -> String {
+    let Some((kafka, builds)) = cells.split_last() else { return String::new() };
+    let ratio = |build: &Cell| Some(format!("{:.2}", build.value? / kafka.value?));
+    let texts = cells.iter().map(|cell| cell.text.clone());
+    let columns = Vec::from_iter(texts.chain(builds.iter().map(|build| ratio(build).unwrap_or_default())));
+    format!("| {name} | {} |\n", columns.join(" | "))
 }
 
 fn limit_cell(limit: (Option<u32>, Option<u32>)) -> String {
@@ -87,13 +108,16 @@ fn limit_cell(limit: (Option<u32>, Option<u32>)) -> String {
 }
 
 fn facts(saved: &Saved) -> String {
-    let Saved { machine, machine_cores, klamm, kafka } = saved;
-    let runs = if klamm.run == kafka.run { "one run" } else { "a separate run for each broker" };
+    let Saved { machine, machine_cores, klamm, static_binary, kafka } = saved;
+    let is_one_run = klamm.run == kafka.run && (static_binary.run == kafka.run || !static_binary.has_run());
+    let runs = if is_one_run { "one run" } else { "separate runs" };
     let mut facts = vec![format!("Medians of {ROUNDS} rounds, with their range, from {runs} on {machine}.")];
-    for (name, side) in [("Klamm", klamm), ("Kafka", kafka)].into_iter().filter(|(_, side)| side.run != 0) {
+    let sides = [("Klamm", klamm), ("The static binary", static_binary), ("Kafka", kafka)];
+    for (name, side) in sides.into_iter().filter(|(_, side)| side.has_run()) {
         let (short, long) = (side.seconds, 2 * side.seconds);
         let rounds = format!("Its rounds took {short} s, and {long} s at {} records/s.", count(RATE));
         let version = side.version.trim_start_matches("klamm ");
+        let missing = || format!("Not measured, or only in part: {}.", side.missing.join("; "));
         let sentences = [
             Some(format!("{name} is {version}.")),
             Some(rounds),
@@ -101,11 +125,9 @@ fn facts(saved: &Saved) -> String {
             cores_by_rate(side),
             largest(side),
             overloads(side, *machine_cores),
+            (!side.missing.is_empty()).then(missing),
         ];
         facts.push(sentences.into_iter().flatten().collect::<Vec<_>>().join("\n  "));
-        if !side.missing.is_empty() {
-            facts.push(format!("Not measured on {name}, or only in part: {}.", side.missing.join("; ")));
-        }
     }
     facts.iter().map(|fact| format!("- {fact}\n")).collect()
 }
@@ -227,7 +249,8 @@ mod tests {
         let (page, json) = (folder.path().join("page.md"), folder.path().join("saved.json"));
         let missing = vec!["9,600 partitions (no time was left)".to_owned()];
         let kafka = Side { missing, warm_up: vec![Round::default()], warm_up_cap: 9, ..side(1.6, 90.0) };
-        let saved = Saved { machine: "a machine".to_owned(), machine_cores: 1, klamm: side(0.4, 9.0), kafka };
+        let (klamm, static_binary) = (side(0.4, 9.0), Side::default());
+        let saved = Saved { machine: "a machine".to_owned(), machine_cores: 1, klamm, static_binary, kafka };
         saved.write(&json).unwrap();
         assert_eq!(Saved::read(&json).unwrap(), saved);
 
@@ -239,11 +262,23 @@ mod tests {
             "| at least 2,000 | below 2,000 |  |",
             "9,600 partitions | not measured | not measured |  |",
             "reached the cap of 9 s",
-            "Not measured on Kafka, or only in part: 9,600 partitions (no time was left).",
         ] {
             assert!(part.contains(expected), "{expected} is not in {part}");
         }
         let (klamm, kafka) = part.split_once("- Kafka is").unwrap();
         assert!(!klamm.contains("used up") && kafka.contains("used up the machine** at 2,000 records/s."));
+        assert!(kafka.contains("Not measured, or only in part: 9,600 partitions (no time was left)."));
+        assert!(!part.to_lowercase().contains("static"));
+    }
+
+    #[test]
+    fn the_static_binary_gets_a_column_and_a_ratio() {
+        let (klamm, kafka) = (side(0.4, 9.0), side(1.6, 90.0));
+        let mut saved = Saved { klamm, static_binary: side(0.32, 8.0), kafka, ..Saved::default() };
+        let row = "| 0.40 (0.20–0.80) | 0.32 (0.16–0.64) | 1.60 (0.80–3.20) | 0.25 | 0.20 |";
+        assert!(table(&saved).starts_with(HEAD_WITH_STATIC) && table(&saved).contains(row));
+        assert!(facts(&saved).contains("from one run") && facts(&saved).contains("- The static binary is"));
+        saved.static_binary.run += 1;
+        assert!(facts(&saved).contains("from separate runs"));
     }
 }

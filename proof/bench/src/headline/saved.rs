@@ -15,13 +15,14 @@ pub(super) struct Saved {
     pub(super) machine: String,
     pub(super) machine_cores: usize,
     pub(super) klamm: Side,
+    pub(super) static_binary: Side,
     pub(super) kafka: Side,
 }
 
 /// The results of one broker.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Side {
-    /// The second in which the command began, which tells whether both sides are from one run.
+    /// The second in which the command began, which tells whether the sides are from one run; 0 if this one has not run.
     pub(super) run: u64,
     pub(super) version: String,
     /// The length of a round.
@@ -44,7 +45,11 @@ pub(super) struct Point {
 
 impl Saved {
     pub(super) fn side_mut(&mut self, target: Target) -> &mut Side {
-        if target == Target::Klamm { &mut self.klamm } else { &mut self.kafka }
+        match target {
+            Target::Klamm => &mut self.klamm,
+            Target::OtherBuild => &mut self.static_binary,
+            _ => &mut self.kafka,
+        }
     }
 
     pub(super) fn read(path: &Path) -> Result<Self> {
@@ -52,7 +57,8 @@ impl Saved {
         let read = || {
             let (klamm, kafka) = (Side::from_json(&json["klamm"])?, Side::from_json(&json["kafka"])?);
             let (machine, machine_cores) = (text(&json["machine"])?, number(&json["machine_cores"])?);
-            Some(Self { machine, machine_cores, klamm, kafka })
+            let static_binary = json.get("static").map_or_else(|| Some(Side::default()), Side::from_json)?;
+            Some(Self { machine, machine_cores, klamm, static_binary, kafka })
         };
         read()
             .ok_or_else(|| Failure::Other(format!("{} holds no results of the headline set", path.display())))
@@ -63,6 +69,7 @@ impl Saved {
             "machine": self.machine,
             "machine_cores": self.machine_cores,
             "klamm": self.klamm.to_json(),
+            "static": self.static_binary.to_json(),
             "kafka": self.kafka.to_json(),
         });
         fs::write(path, format!("{json}\n")).map_err(Failure::doing(path.display().to_string()))
@@ -70,6 +77,10 @@ impl Saved {
 }
 
 impl Side {
+    pub(super) fn has_run(&self) -> bool {
+        self.run != 0
+    }
+
     /// Returns one figure of a load; `None` if it was not measured.
     pub(super) fn series(&self, load: (u32, i32), of: fn(&Round) -> f64) -> Option<Series> {
         let point = self.points.iter().find(|point| (point.rate, point.partitions) == load)?;

@@ -26,7 +26,7 @@ pub(super) struct Program {
 impl Program {
     /// Runs `klamm` with these arguments, or Kafka's class, on a properties file. The log goes beside it.
     pub(super) fn start(stage: &Stage<'_>, arguments: &[&str], class: &str, file: &Path) -> Result<Self> {
-        let mut command = Command::new(&stage.launcher.klamm);
+        let mut command = Command::new(stage.launcher.binary(stage.target)?);
         command.args(arguments);
         if stage.target == Target::Kafka {
             let jars = jars::fetch(&klamm_peers::folder(), &Jars::TOOLS).map_err(Failure::Other)?;

@@ -26,6 +26,8 @@ const CLUSTER_ID: &str = "a2xhbW0tYmVuY2htYXJrcw";
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, clap::ValueEnum)]
 pub(crate) enum Target {
     Klamm,
+    /// A second binary of Klamm, such as the static one or an earlier release.
+    OtherBuild,
     Kafka,
     /// Frames, checksums and appends; nothing else of a broker's duties.
     Null,
@@ -46,6 +48,7 @@ impl fmt::Display for Target {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Klamm => "Klamm",
+            Self::OtherBuild => "other build",
             Self::Kafka => "Apache Kafka",
             Self::Null => "null broker",
             Self::Sendfile => "sendfile",
@@ -59,11 +62,24 @@ impl fmt::Display for Target {
 pub(crate) struct Launcher {
     /// The broker's binary.
     pub(crate) klamm: PathBuf,
+    /// The binary of [`Target::OtherBuild`].
+    pub(crate) other_build: Option<PathBuf>,
     /// Where the nodes' data goes.
     pub(crate) folder: PathBuf,
 }
 
 impl Launcher {
+    /// Returns the binary of Klamm that a target runs.
+    pub(crate) fn binary(&self, target: Target) -> Result<&Path> {
+        match target {
+            Target::OtherBuild => self
+                .other_build
+                .as_deref()
+                .ok_or_else(|| Failure::Other("no other build is named".to_owned())),
+            _ => Ok(&self.klamm),
+        }
+    }
+
     /// A new node on a free port, with these settings besides the usual ones; runs once it accepts
     /// connections.
     pub(crate) fn launch(&self, target: Target, settings: &[(&str, &str)]) -> Result<Node> {
@@ -97,10 +113,12 @@ impl Launcher {
 
 /// Returns the named binary, or builds Klamm from these sources.
 pub(crate) fn named_or_built(named: Option<&Path>) -> Result<PathBuf> {
-    match named {
-        Some(path) => path.canonicalize().map_err(Failure::doing(path.display().to_string())),
-        None => klamm_peers::build_klamm().map_err(Failure::Other),
-    }
+    named.map_or_else(|| klamm_peers::build_klamm().map_err(Failure::Other), existing)
+}
+
+/// Returns the absolute path of a binary, or fails if there is no such file.
+pub(crate) fn existing(path: &Path) -> Result<PathBuf> {
+    path.canonicalize().map_err(Failure::doing(path.display().to_string()))
 }
 
 /// Runs a program that prepares something, to its end. What it said becomes the failure.

@@ -80,8 +80,10 @@ impl Node {
         match target {
             Target::Kafka => kafka::format(&node.settings())?,
             // A node alone formats its folder when it starts.
-            Target::Klamm if places.0.len() > 1 => klamm::format(&launcher.klamm, &node.settings())?,
-            Target::Klamm | Target::Null | Target::Sendfile | Target::Librdkafka => {}
+            Target::Klamm | Target::OtherBuild if places.0.len() > 1 => {
+                klamm::format(launcher.binary(target)?, &node.settings())?;
+            }
+            Target::Klamm | Target::OtherBuild | Target::Null | Target::Sendfile | Target::Librdkafka => {}
         }
         Ok(node)
     }
@@ -134,7 +136,9 @@ impl Node {
     /// Runs the process without waiting for it.
     pub(crate) fn spawn(&mut self, launcher: &Launcher) -> Result<()> {
         let mut command = match self.target {
-            Target::Klamm => start_command(&launcher.klamm, &self.settings()),
+            Target::Klamm | Target::OtherBuild => {
+                start_command(launcher.binary(self.target)?, &self.settings())
+            }
             Target::Kafka => kafka::command(&self.settings())?,
             Target::Null => null::command(self.address, &self.data())?,
             Target::Sendfile => sendfile::command(self.address, &self.records_file())?,
