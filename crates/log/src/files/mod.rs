@@ -270,7 +270,11 @@ impl SegmentFile {
         }
         let has_tail = self.kind == FileKind::Log;
         let opened = Arc::new(if has_tail { self.home.files.tails().attach(opened) } else { opened });
-        self.open.store(Some(Arc::clone(&opened)));
+        // Threads that open the file at the same time share the first handle, since a tail must see every write.
+        let earlier = self.open.compare_and_swap(&None::<Arc<_>>, Some(Arc::clone(&opened)));
+        if let Some(first) = &*earlier {
+            return Ok(FileHandle(Arc::clone(first)));
+        }
         self.home.files.admit(self);
         Ok(FileHandle(opened))
     }

@@ -15,6 +15,10 @@ use parking_lot::Mutex;
 use crate::bounds::{TAIL_BYTES_MAX, TAIL_WRITE_BYTES_MAX, TAILS_BYTES_MAX};
 use crate::disk::File;
 
+/// A tail may hold this many times what was written to it between two sweeps. Otherwise many logs that once were busy
+/// and now get a trickle would keep the memory from a log that is busy.
+const SPARE_FACTOR_MAX: usize = 4;
+
 /// The tails of all open log files.
 #[derive(Debug, Default)]
 pub(crate) struct Tails {
@@ -37,8 +41,8 @@ struct Window {
     /// The position of the first byte in the file.
     position: u64,
     bytes: Vec<u8>,
-    /// Whether it was written since the latest sweep.
-    is_written: bool,
+    /// The bytes that were written since the latest sweep.
+    recent_bytes: usize,
     is_listed: bool,
 }
 
@@ -57,15 +61,16 @@ impl Tails {
         Box::new(TailedFile { file, tail: Arc::new(tail) })
     }
 
-    /// Frees the tails that were not written since the last call.
+    /// Frees the tails that were not written since the last call, and shrinks those that got little.
     pub(crate) fn release_idle(&self) {
         let mut listed = std::mem::take(&mut *self.listed.lock());
         listed.retain(|tail| {
             let Some(tail) = tail.upgrade() else { return false };
             let mut window = tail.window.lock();
-            window.is_listed = std::mem::take(&mut window.is_written);
-            if !window.is_listed {
-                tail.release(&mut window);
+            let recent_bytes = std::mem::take(&mut window.recent_bytes);
+            window.is_listed = recent_bytes > 0;
+            if window.bytes.capacity() > recent_bytes.saturating_mul(SPARE_FACTOR_MAX) {
+                tail.shrink(&mut window, recent_bytes);
             }
             window.is_listed
         });
@@ -76,6 +81,14 @@ impl Tails {
 impl Tail {
     fn release(&self, window: &mut Window) {
         self.all.bytes.fetch_sub(std::mem::take(&mut window.bytes).capacity(), Relaxed);
+    }
+
+    /// Keeps only the last `count` bytes.
+    fn shrink(&self, window: &mut Window, count: usize) {
+        let capacity = window.bytes.capacity();
+        window.keep_last(count);
+        window.bytes.shrink_to_fit();
+        self.all.bytes.fetch_sub(capacity - window.bytes.capacity(), Relaxed);
     }
 
     /// Takes the first `count` bytes of `parts`, which were written at `position`.
@@ -94,7 +107,7 @@ impl Tail {
             window.bytes.extend_from_slice(&part[..taken]);
             left -= taken;
         }
-        window.is_written = true;
+        window.recent_bytes = window.recent_bytes.saturating_add(count);
         if !std::mem::replace(&mut window.is_listed, true) {
             self.all.listed.lock().push(Arc::downgrade(self));
         }
@@ -104,9 +117,7 @@ impl Tail {
     fn make_room(&self, window: &mut Window, count: usize) -> bool {
         if window.bytes.len() + count > TAIL_BYTES_MAX {
             // Half goes at once, so that a byte is moved only once.
-            let dropped = window.bytes.len().saturating_sub(TAIL_BYTES_MAX / 2);
-            window.bytes.drain(..dropped);
-            window.position += dropped as u64;
+            window.keep_last(TAIL_BYTES_MAX / 2);
         }
         let (needed, capacity) = (window.bytes.len() + count, window.bytes.capacity());
         if needed <= capacity {
@@ -129,6 +140,12 @@ impl Drop for Tail {
 }
 
 impl Window {
+    fn keep_last(&mut self, count: usize) {
+        let dropped = self.bytes.len().saturating_sub(count);
+        self.bytes.drain(..dropped);
+        self.position += dropped as u64;
+    }
+
     /// Returns a range of the file, if all of it is here.
     fn get(&self, position: u64, length: usize) -> Option<&[u8]> {
         let start = usize::try_from(position.checked_sub(self.position)?).ok()?;
@@ -266,6 +283,20 @@ mod tests {
         tails.release_idle();
         assert!(read(&*file, 6, 6).is_err());
         assert_eq!(tails.bytes.load(Relaxed), 0);
+    }
+
+    #[test]
+    fn a_trickle_does_not_keep_the_memory_of_a_burst() {
+        let (disk, tails) = (SimulatedDisk::seeded(1), Arc::<Tails>::default());
+        let file = tails.attach(open(&disk, "log"));
+        disk.inject(Fault::always(Operation::Read, "log", io::ErrorKind::Other));
+        file.expect_reads();
+        append(&*file, &[7; 8192]);
+        tails.release_idle();
+        assert_eq!(tails.bytes.load(Relaxed), 8192);
+        append(&*file, b"trickle");
+        tails.release_idle();
+        assert_eq!((tails.bytes.load(Relaxed), read(&*file, 8192, 7).unwrap()), (7, b"trickle".to_vec()));
     }
 
     #[test]
