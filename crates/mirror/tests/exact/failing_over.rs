@@ -1,8 +1,9 @@
 //! Promotion, fencing, and the way back.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_mirror::exact::Promotion;
+use klamm_mirror::exact::{Environment, Mirror, Promotion};
 
 use crate::exact::clusters::*;
 
@@ -88,6 +89,22 @@ async fn a_promotion_without_the_source_says_what_the_mirror_saw_last() {
     .await;
     a.cluster.stop_node(1).unwrap();
     assert_eq!(forward(&a, &b).promote(FORCED).await.unwrap().missing[&first("t")], 1..3);
+}
+
+#[tokio::test]
+async fn a_silent_mirror_is_a_problem_that_names_both_causes() {
+    const HOUR_MS: i64 = 3_600_000;
+    let (a, b) = Site::pair();
+    a.create("t", &[], "a").await;
+    let observer = forward(&a, &b);
+    let has_reported = async || observer.report().await.unwrap().silence_ms.is_some();
+    mirroring(mirrors(&a, &b, &[]), until(true, has_reported)).await;
+
+    let now_ms = Environment::default().now_ms;
+    let later = Environment { now_ms: Arc::new(move || now_ms() + HOUR_MS), ..Environment::default() };
+    let problems = Mirror::new(observer.flow().clone(), &later).report().await.unwrap().status.problems;
+    assert!(problems[0].contains("start `klamm mirror --exact`"), "{problems:?}");
+    assert!(problems[0].contains("a broker of the source that hangs"), "{problems:?}");
 }
 
 #[tokio::test]
