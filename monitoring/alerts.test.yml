@@ -177,3 +177,10 @@ tests:
     promql_expr_test:
       - {eval_time: 30m, expr: ALERTS, exp_samples: []}
       - {eval_time: 90m, expr: 'count(ALERTS{alertname="KlammRelayFails", alertstate="firing"})', exp_samples: [{labels: '{}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: kafka_server_brokertopicmetrics_remotecopyerrors_total, values: 0x9 10x29 11+1x60}
+    promql_expr_test:
+      - {eval_time: 35m, expr: ALERTS, exp_samples: []}
+      - {eval_time: 90m, expr: 'count(ALERTS{alertname="KlammTierFails", alertstate="firing"})', exp_samples: [{labels: '{}', value: 1}]}

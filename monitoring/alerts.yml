@@ -219,3 +219,11 @@ groups:
         annotations:
           summary: "The store fails for {{ $labels.instance }}, so relayed topics are replicated at the full price"
           description: Run klamm doctor.
+
+      - alert: KlammTierFails
+        expr: sum by (job, instance) (rate(kafka_server_brokertopicmetrics_remotecopyerrors_total{topic=""}[5m])) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot copy segments to tiered storage, so its disks fill up"
+          description: Run klamm doctor.

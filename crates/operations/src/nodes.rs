@@ -149,6 +149,9 @@ pub struct Condition {
     /// One sentence for each name whose look-ups are slow or fail.
     #[serde(default)]
     pub look_up_troubles: Vec<String>,
+    /// The partitions for which its tiered storage fails, and the error of one of them.
+    #[serde(default)]
+    pub tier_trouble: Option<String>,
 }
 
 /// A client that takes producer ids from a broker.

@@ -1,12 +1,12 @@
-//! The figures of tiered storage by topic, for metrics.
+//! What tiered storage reports: its figures by topic, and its troubles.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use klamm_metadata::TopicIdPartition;
 use klamm_replica::tier::{Backlog, SegmentState};
 
-use super::{Tier, TierState};
+use super::{Tier, TierState, id_of};
 use crate::replicas::partition::{HostedTopics, Partition};
 
 /// A counter or a gauge.
@@ -47,15 +47,19 @@ impl Figures {
 #[derive(Default)]
 pub(super) struct Counters {
     counted: Figures,
-    pub(super) copy_lags: BTreeMap<TopicIdPartition, Backlog>,
+    /// Where each leader's copies end. The lag is computed when it is asked for, since it grows while a copy waits.
+    pub(super) copied_to: BTreeMap<TopicIdPartition, Option<i64>>,
+    /// The name and the last error of each replica whose work has not succeeded since.
+    troubles: BTreeMap<TopicIdPartition, String>,
 }
 
 impl Counters {
-    pub(super) fn forget_all_but(&mut self, hosted: &HostedTopics) {
+    pub(super) fn forget_all_but(&mut self, hosted: &HostedTopics, due: &BTreeSet<TopicIdPartition>) {
         for topics in self.counted.0.values_mut() {
             topics.retain(|topic, _| topic.as_ref().is_none_or(|topic| hosted.by_name(topic).is_some()));
         }
-        self.copy_lags.retain(|id, _| led(hosted, *id).is_some_and(super::is_tiered));
+        self.copied_to.retain(|id, _| led(hosted, *id).is_some_and(super::is_tiered));
+        self.troubles.retain(|id, _| due.contains(id));
     }
 }
 
@@ -68,9 +72,27 @@ impl Tier {
     pub(super) fn count(&self, partition: &Partition, figure: Figure, amount: u64) {
         self.state.counters.lock().counted.add(partition.topic(), figure, amount);
     }
+
+    pub(super) fn set_trouble(&self, partition: &Partition, trouble: Option<&str>) {
+        let troubles = &mut self.state.counters.lock().troubles;
+        match trouble {
+            Some(trouble) => troubles.insert(id_of(partition), format!("{}: {trouble}", partition.name())),
+            None => troubles.remove(&id_of(partition)),
+        };
+    }
 }
 
 impl TierState {
+    /// Says how many replicas are in trouble, and why one of them is.
+    pub(crate) fn trouble(&self) -> Option<String> {
+        let troubles = &self.counters.lock().troubles;
+        let first = troubles.values().next()?;
+        Some(match troubles.len() {
+            1 => first.clone(),
+            count => format!("{count} partitions, such as {first}"),
+        })
+    }
+
     /// Returns the counters, and the gauges of the partitions that are led here.
     pub(crate) fn figures(&self, hosted: &HostedTopics) -> Figures {
         let mut figures = self.counters.lock().counted.clone();
@@ -78,10 +100,11 @@ impl TierState {
             figures.add(partition.topic(), segments, backlog.segments);
             figures.add(partition.topic(), bytes, backlog.bytes);
         };
-        for (id, lag) in &self.counters.lock().copy_lags {
-            if let Some(partition) = led(hosted, *id) {
-                add(partition, (Figure::CopyLagSegments, Figure::CopyLagBytes), *lag);
-            }
+        let copied_to = self.counters.lock().copied_to.clone();
+        for (id, offset) in copied_to {
+            let Some(partition) = led(hosted, id) else { continue };
+            let waiting = offset.into_iter().flat_map(|offset| partition.log().closed_sizes_from(offset));
+            add(partition, (Figure::CopyLagSegments, Figure::CopyLagBytes), waiting.collect());
         }
         for (id, remote) in self.replay.lock().catalog.logs() {
             let Some(partition) = led(hosted, id) else { continue };

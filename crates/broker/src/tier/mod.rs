@@ -14,6 +14,7 @@ mod new_followers;
 mod reads;
 mod replica_task;
 mod throttles;
+mod uploads;
 
 use std::collections::BTreeSet;
 use std::future::Future;
@@ -41,6 +42,7 @@ use crate::replicas::{Replicas, StartFromTier};
 use cache::Cache;
 use counters::Counters;
 use throttles::{Quota, Slots, UploadCores};
+use uploads::Uploads;
 
 /// A broker's part in tiered storage.
 pub(crate) struct TierState {
@@ -56,7 +58,7 @@ pub(crate) struct TierState {
     round_due: Notify,
     disk_jobs: Semaphore,
     copies: Slots,
-    uploads: Slots,
+    uploads: Uploads,
     upload_cores: UploadCores,
     removals: Slots,
     reads: Slots,
@@ -133,7 +135,7 @@ impl TierState {
             round_due: Notify::new(),
             disk_jobs: Semaphore::new(TIER_DISK_JOBS_MAX),
             copies: Slots::new(),
-            uploads: Slots::new(),
+            uploads: Uploads::new(),
             upload_cores: UploadCores::new(cores),
             removals: Slots::new(),
             reads: Slots::new(),
@@ -159,7 +161,7 @@ impl TierState {
     /// Follows the settings that can change while the broker runs.
     pub(crate) fn configure(&self, config: RemoteConfig) {
         self.copies.resize(config.copiers);
-        self.uploads.resize(config.copiers);
+        self.uploads.configure(config.copiers, Duration::from_millis(config.request_timeout_ms as u64));
         self.removals.resize(config.removers);
         self.reads.resize(config.readers);
         self.copy_quota.set_bound(config.copy_bytes_per_second_max);
@@ -231,12 +233,14 @@ impl Tier {
             let here = hosted.by_id(id.topic_id).and_then(|topic| topic.partition(id.partition));
             due.extend(here.filter(|it| !is_tiered(it) && remote.segments().next().is_some()).cloned());
         }
+        let due_ids = BTreeSet::from_iter(due.iter().map(|partition| id_of(partition)));
         for partition in due {
             self.spawn(Job::Replica(id_of(&partition)), move |tier| replica_task::run(tier, partition));
         }
         self.spawn(Job::DeletedTopics, Self::remove_deleted_topics);
         self.state.fetches.lock().drop_unclaimed(TIER_UNCLAIMED_MS_MAX);
-        self.state.counters.lock().forget_all_but(&hosted);
+        self.state.counters.lock().forget_all_but(&hosted, &due_ids);
+        self.state.uploads.forget_all_but(&due_ids);
     }
 
     /// Runs a job on the control thread, unless it is running.

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use klamm_config::TopicConfig;
@@ -13,6 +14,7 @@ use klamm_replica::tier::{
 };
 
 use super::counters::Figure;
+use super::uploads::SegmentUploads;
 use super::{Tier, TierError, epochs_of, id_of};
 use crate::environment::random_uuid;
 use crate::limits::TIER_REQUESTS_PER_REPLICA_MAX;
@@ -20,7 +22,11 @@ use crate::replicas::partition::{Leadership, Partition};
 
 /// Works until there is nothing to do or something fails. The next round starts anew.
 pub(super) async fn run(tier: Tier, partition: Arc<Partition>) {
-    match work(&tier, &partition).await {
+    let outcome = work(&tier, &partition).await;
+    if let Err(error @ (TierError::Store(_) | TierError::OtherStore { .. })) = &outcome {
+        tier.set_trouble(&partition, Some(&error.to_string()));
+    }
+    match outcome {
         Ok(()) | Err(TierError::Outdated) => {}
         // The file of a segment that retention took meanwhile.
         Err(TierError::Storage(error)) if error.source.kind() == std::io::ErrorKind::NotFound => {
@@ -36,18 +42,24 @@ async fn work(tier: &Tier, partition: &Partition) -> Result<(), TierError> {
     let mut previous = Plan::default();
     loop {
         let (step, plan) = Step::decide(tier, partition).await?;
-        tier.state.counters.lock().copy_lags.insert(id_of(partition), plan.copy_lag);
-        if let Some(offset) = plan.unlisted_offset {
-            tracing::error!(
-                "{}: offset {offset} is neither local nor in a segment that __remote_log_metadata lists: that topic \
-                 lost records, or a plug-in of Apache Kafka tiered it; restore the topic, or delete the records",
-                partition.name()
-            );
+        tier.state.counters.lock().copied_to.insert(id_of(partition), plan.copied_to);
+        let gap = plan.unlisted_offset.map(|offset| {
+            format!(
+                "offset {offset} is neither local nor in a segment that __remote_log_metadata lists: that topic \
+                 lost records, or a plug-in of Apache Kafka tiered it; restore the topic, or delete the records"
+            )
+        });
+        if let Some(gap) = &gap {
+            tracing::error!("{}: {gap}", partition.name());
         }
-        if plan.is_idle() || plan == previous {
+        let is_done = plan.is_idle() || plan == previous;
+        if !is_done {
+            step.carry_out(&plan).await?;
+        }
+        tier.set_trouble(partition, gap.as_deref());
+        if is_done {
             return Ok(());
         }
-        step.carry_out(&plan).await?;
         previous = plan;
     }
 }
@@ -223,6 +235,7 @@ impl<'a> Step<'a> {
 
     async fn copy(&self, local: &LocalSegment, follows: Option<&RemoteSegment>) -> Result<(), TierError> {
         let tier = self.tier;
+        let uploads = tier.state.uploads.of_segment(id_of(self.partition)).await;
         let _slot = tier.state.copies.take().await;
         self.count(Figure::CopyRequests, 1);
         tier.claim_store().await?;
@@ -248,8 +261,10 @@ impl<'a> Step<'a> {
         let author = tier.author(self.partition.topic(), id_of(self.partition));
         tier.write(author.partition, &[author.announce(&segment)]).await?;
         let objects = tier.objects(self.partition, &segment);
-        let uploads = stream::iter(objects.parts()).map(|part| self.upload(closed.clone(), &objects, part));
-        uploads.buffer_unordered(TIER_REQUESTS_PER_REPLICA_MAX).try_collect::<()>().await?;
+        let parts =
+            stream::iter(objects.parts()).map(|part| self.upload(&uploads, closed.clone(), &objects, part));
+        parts.buffer_unordered(TIER_REQUESTS_PER_REPLICA_MAX).try_collect::<()>().await?;
+        uploads.finish();
         // The store may have been unmounted during the upload.
         tier.claim_store().await?;
         self.write(&[(segment.id, Transition::Finish)]).await?;
@@ -260,12 +275,13 @@ impl<'a> Step<'a> {
 
     async fn upload(
         &self,
+        uploads: &SegmentUploads<'_>,
         closed: Arc<ClosedSegment>,
         objects: &SegmentObjects,
         (file, range): (RemoteFile, Range<u64>),
     ) -> Result<(), TierError> {
         let (state, key) = (&self.tier.state, objects.key(file, range.start));
-        let _slot = state.uploads.take().await;
+        let _turn = uploads.turn().await;
         let clock = &*self.tier.replicas.node().environment().clock;
         self.count(Figure::CopyThrottleMs, state.copy_quota.spend(range.end - range.start, clock).await);
         let (executors, bytes) =
@@ -277,8 +293,12 @@ impl<'a> Step<'a> {
         };
         let upload = async {
             self.check_unchanged()?;
-            let content = self.tier.on_disk(read).await??;
-            Ok(state.store.put(&key, content.ok_or(TierError::Outdated)?).await?)
+            let content = self.tier.on_disk(read).await??.ok_or(TierError::Outdated)?;
+            let began_ms = clock.monotonic_ms();
+            state.store.put(&key, content).await.inspect_err(|_| uploads.note_failure())?;
+            let took = Duration::from_millis((clock.monotonic_ms() - began_ms) as u64);
+            uploads.note_success(took, file == RemoteFile::Log);
+            Ok(())
         };
         state.upload_cores.run(bytes, upload).await
     }

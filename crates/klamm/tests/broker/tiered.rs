@@ -392,10 +392,13 @@ fn a_store_that_is_not_the_clusters_gets_no_copy() {
         until("copies to be refused", || copy_errors(metrics) > 2.0);
         assert_eq!((it.remote_segments(), cluster.join("klamm-store").exists()), (vec![], has_marker));
         assert!(it.local_segments()[0] <= first_local.max(201), "{:?}", it.local_segments());
+        let findings = || it.broker.klamm(&["doctor", "--json"]).out;
+        until("the doctor's finding", || findings().contains("for t-0: the remote store"));
 
         fs::remove_dir_all(&store).unwrap();
         fs::rename(&away, &store).unwrap();
         it.wait_for_eviction();
+        until("the finding to end", || !findings().contains("tier-fails"));
         assert_eq!(it.consume(&["--from-beginning", "-e", "--read-committed"]), Vec::from_iter(42..300));
     }
 }
@@ -433,14 +436,39 @@ fn a_topic_that_is_deleted_while_the_store_is_away_leaves_the_right_store() {
     it.assert_holds(0..5);
 }
 
+#[test]
+fn the_copy_lag_grows_while_a_copy_waits() {
+    let root = tempfile::tempdir().unwrap();
+    fs::create_dir(root.path().join("store")).unwrap();
+    let metrics = std::net::SocketAddr::from(([127, 0, 0, 1], klamm_peers::launcher::free_port().unwrap()));
+    let settings =
+        [&*format!("klamm.metrics.listener={metrics}"), "remote.log.manager.copy.max.bytes.per.second=1"];
+    let it = Tiered { broker: launch_with(root.path(), &settings), root };
+    it.broker.out(&["topic", "create", "t"]);
+    it.set(&["internal.segment.bytes=4000", "retention.ms=-1", TIERED[0]]);
+    it.produce(0..100);
+    until("the first object", || !it.remote_segments().is_empty());
+    it.produce(100..300);
+    let closed = it.local_segments().split_last().unwrap().1.to_vec();
+    let size = |base: &i64| fs::metadata(it.folder().join(format!("{base:020}.log"))).unwrap().len();
+    assert_eq!(metric(metrics, "remotecopylagsegments"), closed.len() as f64);
+    assert_eq!(metric(metrics, "remotecopylagbytes"), closed.iter().map(size).sum::<u64>() as f64);
+
+    it.broker.out(&["config", "set", "--cluster", "remote.log.manager.copy.max.bytes.per.second=1000000"]);
+    until("the lag to end", || metric(metrics, "remotecopylagsegments") == 0.0);
+}
+
 fn copy_errors(address: std::net::SocketAddr) -> f64 {
+    metric(address, "remotecopyerrors_total")
+}
+
+fn metric(address: std::net::SocketAddr, name: &str) -> f64 {
     use std::io::{Read, Write};
     let (mut socket, mut page) = (std::net::TcpStream::connect(address).unwrap(), String::new());
     write!(socket, "GET /metrics HTTP/1.0\r\nhost: {address}\r\n\r\n").unwrap();
     socket.read_to_string(&mut page).unwrap();
-    let sum = page
-        .lines()
-        .find_map(|it| it.strip_prefix("kafka_server_brokertopicmetrics_remotecopyerrors_total "));
+    let prefix = format!("kafka_server_brokertopicmetrics_{name} ");
+    let sum = page.lines().find_map(|it| it.strip_prefix(&prefix));
     sum.map_or(0.0, |count| count.parse().unwrap())
 }
 

@@ -114,6 +114,12 @@ impl Log {
         offset < self.segments.load()[0].base_offset() && offset >= self.log_start_offset()
     }
 
+    /// Returns the sizes of the closed segments that end after `offset`.
+    pub fn closed_sizes_from(&self, offset: i64) -> Vec<u64> {
+        let segments = self.segments.load();
+        segments.windows(2).filter(|pair| pair[1].base_offset() > offset).map(|pair| pair[0].size()).collect()
+    }
+
     /// Gives up the remote records of a log that is not tiered any more. Before the replica's first epoch its
     /// settings may come from old metadata, and do not count.
     pub(super) fn leave_tier_if_disabled(&self, state: &mut State) {

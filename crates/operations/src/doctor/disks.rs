@@ -7,7 +7,7 @@ use klamm_client::LogDir;
 use klamm_client::schedule::INBOX_SUFFIX;
 
 use super::Severity::{Critical, Warning};
-use super::{Finding, Patient, Report, growth, log_directories, relay, topic_option};
+use super::{Finding, Patient, Report, growth, log_directories, relay, tier, topic_option};
 use crate::nodes::{self, Answers, Certificate, Condition, Disk};
 use crate::time::{format_time, now_ms, shown_duration};
 use crate::units::shown_bytes;
@@ -78,6 +78,7 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
             .step(format!("fix the disk or the network of node {id}"))
         }));
         report.findings.extend(judge_look_ups(*id, &condition.look_up_troubles));
+        report.findings.extend(tier::judge(*id, condition));
         report.findings.extend(growth::judge_uncleanable(*id, &condition.uncleanable));
         report.findings.extend(condition.losses.iter().map(|loss| {
             Finding::new(Critical, "records-lost", format!("When node {id} started, {loss}"))

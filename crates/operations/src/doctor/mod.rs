@@ -16,6 +16,7 @@ mod settings;
 mod skew;
 #[cfg(test)]
 mod tests;
+mod tier;
 mod transactions;
 
 use std::collections::BTreeMap;
@@ -71,7 +72,7 @@ pub const CHECKS: [&str; 31] = [
 ];
 
 /// The type of [`CHECKS`] is released, so later checks stand here.
-const LATER_CHECKS: [&str; 19] = [
+const LATER_CHECKS: [&str; 20] = [
     "group-ahead",
     "broker-draining",
     "broker-maintenance",
@@ -91,6 +92,7 @@ const LATER_CHECKS: [&str; 19] = [
     "compaction-fails",
     "capture-gap",
     "look-ups-fail",
+    "tier-fails",
 ];
 
 /// Returns the name of every check.

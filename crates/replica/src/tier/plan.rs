@@ -134,8 +134,8 @@ pub struct Plan {
     pub copy: Option<LocalSegment>,
     /// The remote segment before that one. A store that lacks it is another store, and gets no copy.
     pub copy_follows: Option<Arc<RemoteSegment>>,
-    /// The closed segments that a leader has not copied.
-    pub copy_lag: Backlog,
+    /// The offset from which a leader has not copied its closed segments.
+    pub copied_to: Option<i64>,
     /// The first offset that is neither local nor in a readable segment, for the operator.
     pub unlisted_offset: Option<i64>,
 }
@@ -143,7 +143,7 @@ pub struct Plan {
 impl Plan {
     /// Whether there is nothing to do.
     pub fn is_idle(&self) -> bool {
-        *self == Self { copy_lag: self.copy_lag, unlisted_offset: self.unlisted_offset, ..Self::default() }
+        *self == Self { copied_to: self.copied_to, unlisted_offset: self.unlisted_offset, ..Self::default() }
     }
 }
 
@@ -184,7 +184,7 @@ pub fn plan(remote: &RemoteLog, local: &LocalLog, policy: &Policy, now_ms: i64) 
     plan_removals(&mut plan, remote, local.log_start_offset, may_be_last_copy);
     let copied_to = copied_to.max(plan.log_start_offset.unwrap_or(0));
     let mut waiting = local.closed().iter().filter(|segment| segment.offsets.end > copied_to);
-    plan.copy_lag = waiting.clone().map(|segment| segment.bytes).collect();
+    plan.copied_to = Some(copied_to);
     let due = policy.copy_lag.passed(&local.segments, |segment| age_ms(segment).max(0).saturating_add(1));
     let due = end_of(due, local.last_stable_offset);
     let unfinished = remote.segments().filter(|(_, state)| *state == SegmentState::Abandoned).count();

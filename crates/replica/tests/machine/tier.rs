@@ -79,7 +79,7 @@ fn a_segment_is_copied_once_it_is_stable_and_beyond_the_lag() {
     assert!(topic.plan(&LocalLog { leads_at: None, ..log.clone() }, EAGER).is_idle());
     for (ms, bytes, is_due) in [(900, -1, true), (901, 51, false), (-1, 50, true), (-1, -1, false)] {
         let plan = topic.plan(&log, Policy { copy_lag: Limit { ms, bytes }, ..EAGER });
-        assert_eq!((plan.copy.is_some(), plan.copy_lag.bytes), (is_due, 100), "{ms} {bytes}");
+        assert_eq!((plan.copy.is_some(), plan.copied_to), (is_due, Some(0)), "{ms} {bytes}");
     }
 }
 
