@@ -97,7 +97,9 @@ impl Store {
         let (key, address, patience) = (key.to_owned(), self.address.clone(), self.patience);
         let (thread, _) = &self.threads[self.turn.fetch_add(1, Ordering::Relaxed) % self.threads.len()];
         let running = thread.spawn(async move { tokio::time::timeout(patience, request).await });
-        let abort = (self.urgency == Urgency::Prompt).then(|| Abort(running.abort_handle()));
+        // An upload that was given up would take the line from the others, outside of their limit.
+        let ends_with_reply = self.urgency == Urgency::Prompt || verb == "write";
+        let abort = ends_with_reply.then(|| Abort(running.abort_handle()));
         Box::pin(async move {
             let _abort = abort;
             let reason = match running.await {

@@ -1,10 +1,11 @@
 //! The folder store, and the clouds' clients before local servers that refuse or lose their requests.
 
 use std::fs;
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use klamm_config::{Layers, RemoteConfig};
 use klamm_log::remote::{RemoteStore, StoreError};
@@ -140,6 +141,26 @@ async fn a_request_that_times_out_is_repeated() {
         let answers = tokio::join!(written.put("key", "content".into()), read.get("key", 0..7));
         assert_eq!(answers, (Ok(()), Ok("content".into())), "{kind}");
     }
+}
+
+#[test]
+fn an_upload_that_is_given_up_ends() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let settings = [
+        ("store", "s3"),
+        ("bucket", "b"),
+        ("endpoint", &format!("http://{}", listener.local_addr().unwrap())),
+        ("access.key.id", "a"),
+        ("secret.access.key", "s"),
+        ("request.timeout.ms", "600000"),
+    ];
+    let store = open(&settings).unwrap();
+    let reply = store.put("key", "content".into());
+    let (mut socket, _) = listener.accept().unwrap();
+    assert!(read_head(&socket).starts_with("PUT /b/key "));
+    drop(reply);
+    socket.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+    socket.read_to_end(&mut Vec::new()).expect("the client closes the connection");
 }
 
 #[test]
