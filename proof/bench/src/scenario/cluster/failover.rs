@@ -89,7 +89,14 @@ fn pause(_stage: &Stage<'_>, cluster: &mut Cluster, topic: &Topic) -> Result<Dur
     cluster.nodes()[leader].pause()?;
     let acknowledged = probe.first_after(begin, TIME_MAX);
     cluster.nodes()[leader].resume()?;
-    Ok(acknowledged? - begin)
+    let time = acknowledged? - begin;
+    // A node of Klamm's that finds itself fenced closes its clients' connections until it has joined again.
+    let (nodes, deadline) = (cluster.addresses(), Instant::now() + TIME_MAX);
+    while topic.wait_until_replicated(&nodes).is_err() && Instant::now() < deadline {
+        cluster.check_alive()?;
+        thread::sleep(BACKOFF);
+    }
+    Ok(time)
 }
 
 /// The node that leads the first partition, and a producer that writes there.
