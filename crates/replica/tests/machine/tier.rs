@@ -182,10 +182,11 @@ fn records_of_a_kafka_plug_in_are_not_given_up() {
 #[test]
 fn lost_metadata_moves_no_log_start_and_removes_nothing() {
     let (mut topic, log) = (Topic::default(), leader(&[200, 210], &[(0, 0)]));
-    assert_eq!(topic.plan(&log, EAGER), Plan { unlisted_offset: Some(0), ..Plan::default() });
+    let idle = Plan { copied_to: Some(200), ..Plan::default() };
+    assert_eq!(topic.plan(&log, EAGER), Plan { unlisted_offset: Some(0), ..idle.clone() });
     topic.segment(0..100, &[(0, 0)], &[Finish]);
     topic.segment(100..200, &[(0, 100)], &[]);
-    assert_eq!(topic.plan(&log, EAGER), Plan { unlisted_offset: Some(100), ..Plan::default() });
+    assert_eq!(topic.plan(&log, EAGER), Plan { unlisted_offset: Some(100), ..idle });
 }
 
 #[test]
