@@ -90,6 +90,8 @@ watched = [name for name in watched if not name.startswith("kafka_connect_")]
 watched.remove("klamm_backup_state")
 # These nodes have no racks. The tests of zones read this metric.
 watched.remove("klamm_relay_failures_total")
+# They have no remote store either. The tests of tiered storage read this metric.
+watched.remove("kafka_server_brokertopicmetrics_remotecopyerrors_total")
 # No scheduler or share group runs here. The tests of queues read their metrics.
 watched = [name for name in watched if not name.startswith(("klamm_schedule_", "klamm_share_"))]
 page = build_opener(ProxyHandler({})).open(f"http://{targets[0]}/metrics").read().decode()
