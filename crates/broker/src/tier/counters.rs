@@ -1,4 +1,4 @@
-//! What tiered storage reports: its figures by topic, and its troubles.
+//! The figures of tiered storage by topic, for metrics, and its troubles, for the doctor.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -16,7 +16,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::throttles::Slots;
 
-/// An upload is slow if this many of its duration exceed the time-out of a request.
+/// An upload is slow if it takes longer than a request's time-out divided by this.
 const SLOW_UPLOADS_PER_TIMEOUT: u32 = 4;
 
 /// The uploads of a broker.

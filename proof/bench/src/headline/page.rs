@@ -85,7 +85,7 @@ fn table(saved: &Saved) -> String {
 /// One broker's figure in the table.
 struct Cell {
     text: String,
-    /// What the ratio is computed from; `None` if the figure is missing, or only a bound.
+    /// The number that goes into the ratio; `None` if the figure is missing, or only a bound.
     value: Option<f64>,
 }
 
