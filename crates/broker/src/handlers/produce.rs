@@ -8,7 +8,6 @@
 //! from being appended. With acks=0 there is no answer, and a failure closes the connection, because nothing
 //! else can tell the client.
 
-use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,7 +37,7 @@ use crate::limits::{
     FULL_DISK_ANSWER_MS, LIGHT_INFLATED_BYTES_MAX, SCHEMA_LOOKUPS_MAX, SCHEMA_RECORD_BYTES_MAX,
 };
 use crate::replicas::partition::{
-    Acks, AppendError, Appended, HostedTopic, HostedTopics, Partition, TransactionRules,
+    Acks, AppendError, Appended, DueFlushes, HostedTopic, HostedTopics, Partition, TransactionRules,
 };
 use crate::requests::RequestContext;
 use crate::response::{HandlerResult, Outcome, RequestError};
@@ -178,8 +177,9 @@ pub(super) fn append(
         questions: Vec::new(),
         began_ms: None,
         waits: Vec::new(),
+        due_flushes: DueFlushes::default(),
         first_error: None,
-        awaits_hand_over: Cell::new(false),
+        awaits_hand_over: false,
         leaders: BTreeSet::new(),
         bytes: batches(request).map(<[u8]>::len).sum(),
         batch_count: batches(request).count(),
@@ -203,7 +203,8 @@ pub(super) fn append(
     let mut checked = checked.into_iter();
     let topics = request.topic_data.iter().enumerate();
     let responses = topics.map(|(topic_at, topic)| produce.topic(topic_at, topic, &mut checked)).collect();
-    let Produce { waits, first_error, leaders, awaits_hand_over, .. } = produce;
+    let Produce { waits, due_flushes, first_error, leaders, awaits_hand_over, .. } = produce;
+    drop(due_flushes);
     let node_endpoints =
         leader_endpoints(context.broker, &context.peer.listener, &leaders, |broker, endpoint| NodeEndpoint {
             node_id: broker.id,
@@ -213,7 +214,7 @@ pub(super) fn append(
         });
     let throttle_time_ms = throttle(context, request);
     let response = ProduceResponse { responses, node_endpoints, throttle_time_ms };
-    Ok(Appending::Done(Produced { response, waits, first_error, awaits_hand_over: awaits_hand_over.get() }))
+    Ok(Appending::Done(Produced { response, waits, first_error, awaits_hand_over }))
 }
 
 /// The position of a partition in a request. Its entry in the response has the same two indexes.
@@ -279,8 +280,9 @@ struct Produce<'p> {
     /// When the first batch was validated against schemas, on the monotonic clock.
     began_ms: Option<i64>,
     waits: Vec<CommitWait>,
+    due_flushes: DueFlushes,
     first_error: Option<String>,
-    awaits_hand_over: Cell<bool>,
+    awaits_hand_over: bool,
     /// The leaders of the refused partitions. The response carries their addresses (KIP-951).
     leaders: BTreeSet<i32>,
     /// The size of all batches of the request.
@@ -476,7 +478,7 @@ impl<'p> Produce<'p> {
     }
 
     fn append_batch(
-        &self,
+        &mut self,
         partition: &Arc<Partition>,
         batch: AcceptedBatch<'_>,
         place: PlaceInRequest,
@@ -489,11 +491,11 @@ impl<'p> Produce<'p> {
         };
         let records = batch.header().count;
         let bytes = batch.size();
-        let appended = partition.append(batch, acks, rules, self.context.now_ms);
+        let appended = partition.append(batch, acks, rules, self.context.now_ms, &mut self.due_flushes);
         if matches!(&appended, Err(AppendError::Log(klamm_log::AppendError::Storage(error))) if error.is_full())
             && partition.leadership().has_followers()
         {
-            self.awaits_hand_over.set(true);
+            self.awaits_hand_over = true;
         }
         let appended = appended.map_err(|error| match Refusal::not_appended(error) {
             // Kafka refuses this batch during verification, before it reaches the log.

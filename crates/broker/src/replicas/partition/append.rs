@@ -11,7 +11,7 @@ use klamm_records::{AcceptedBatch, EndTxnMarker};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
-use super::{Leadership, Partition};
+use super::{DueFlushes, Leadership, Partition};
 
 /// When a produce request is answered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -151,8 +151,9 @@ impl Partition {
         acks: Acks,
         rules: TransactionRules,
         now_ms: i64,
+        due_flushes: &mut DueFlushes,
     ) -> Result<Appended, AppendError> {
-        self.append_as(batch, acks, |epoch| rules.apply(LeaderAppend::client(epoch, now_ms)))
+        self.append_as(batch, acks, due_flushes, |epoch| rules.apply(LeaderAppend::client(epoch, now_ms)))
     }
 
     /// Appends a batch of one of this broker's own machines.
@@ -162,7 +163,8 @@ impl Partition {
         rules: TransactionRules,
         now_ms: i64,
     ) -> Result<Appended, AppendError> {
-        self.append_as(batch, Acks::All, |epoch| rules.apply(LeaderAppend::coordinator(epoch, now_ms)))
+        let how = |epoch| rules.apply(LeaderAppend::coordinator(epoch, now_ms));
+        self.append_as(batch, Acks::All, &mut DueFlushes::default(), how)
     }
 
     /// Appends the marker that ends a producer's transaction.
@@ -181,6 +183,7 @@ impl Partition {
         self: &Arc<Self>,
         batch: AcceptedBatch<'_>,
         acks: Acks,
+        due_flushes: &mut DueFlushes,
         how: impl FnOnce(i32) -> LeaderAppend,
     ) -> Result<Appended, AppendError> {
         // The leadership may change right after this read. The log then refuses the append, since
@@ -199,7 +202,7 @@ impl Partition {
         let (log, appended) = self.append_to_log(&batch, how(leadership.leader_epoch))?;
         let end_offset = appended.last_offset + 1;
         if appended.flush_due != FlushDue::No {
-            self.start_flush();
+            due_flushes.add(self);
         }
         let high_watermark = self.announce_append(&leadership, &log, end_offset);
         // A duplicate is acknowledged like its original, whose flush may still be running.

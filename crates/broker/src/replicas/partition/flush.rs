@@ -1,6 +1,7 @@
 //! Flushing with group commit. One flush runs at a time, and covers all that was appended before it
 //! began.
 
+use std::slice;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 
@@ -53,12 +54,30 @@ impl Flushes {
     }
 }
 
+/// The flushes that the appends of one request have made due. They start together when this is dropped. Otherwise the
+/// journal would be synced again and again for a few partitions, while the others are still being appended to.
+#[derive(Default)]
+pub(crate) struct DueFlushes(Vec<Arc<Partition>>);
+
+impl DueFlushes {
+    pub(super) fn add(&mut self, partition: &Arc<Partition>) {
+        self.0.push(partition.clone());
+    }
+}
+
+impl Drop for DueFlushes {
+    fn drop(&mut self) {
+        self.0.retain(|partition| partition.flushes.request());
+        Partition::flush_on_helpers(&self.0);
+    }
+}
+
 impl Partition {
     /// Has everything that is in the log flushed, on a helper thread. Those who wait for the high watermark
     /// are woken after it.
     pub(crate) fn start_flush(self: &Arc<Self>) {
         if self.flushes.request() {
-            self.flush_on_helper();
+            Self::flush_on_helpers(slice::from_ref(self));
         }
     }
 
@@ -103,12 +122,23 @@ impl Partition {
         log.journal().filter(|_| log.suits_journal()).cloned()
     }
 
-    fn flush_on_helper(self: &Arc<Self>) {
-        if let Some(journal) = self.suitable_journal() {
-            return self.flush_queues.push(&mut std::iter::once((&journal, self, Asker::Partition)));
+    /// Queues the partitions that suit their journal, and gives each of the others a helper thread.
+    fn flush_on_helpers(partitions: &[Arc<Self>]) {
+        let mut journaled = Vec::new();
+        for partition in partitions {
+            if let Some(journal) = partition.suitable_journal() {
+                journaled.push((journal, partition));
+                continue;
+            }
+            let asked = vec![(partition.clone(), Asker::Partition)];
+            partition.environment.executors.run_blocking(Box::new(move || Self::flush_as_asked(asked)));
         }
-        let asked = vec![(self.clone(), Asker::Partition)];
-        self.environment.executors.run_blocking(Box::new(move || Self::flush_as_asked(asked)));
+        // All partitions of a node have the same queues.
+        if let Some((_, first)) = journaled.first() {
+            let mut asked =
+                journaled.iter().map(|(journal, partition)| (journal, *partition, Asker::Partition));
+            first.flush_queues.push(&mut asked);
+        }
     }
 
     /// Flushes these partitions together, and tells those who have asked for it. Waits for the disk.
@@ -170,7 +200,7 @@ impl Partition {
         let place = self.environment.worker_for(self.index.unsigned_abs() as usize, Instant::now());
         self.environment.clone().spawn(place, move || async move {
             tokio::task::yield_now().await;
-            self.flush_on_helper();
+            Self::flush_on_helpers(&[self]);
         });
     }
 

@@ -134,7 +134,12 @@ impl Partition {
     }
 
     /// Waits for the disk. Returns the leader epoch.
-    fn truncate_as_leader(&self, mirror_epoch: i32, offset: i64, end_offset: i64) -> Result<i32, ErrorCode> {
+    pub(super) fn truncate_as_leader(
+        &self,
+        mirror_epoch: i32,
+        offset: i64,
+        end_offset: i64,
+    ) -> Result<i32, ErrorCode> {
         self.check_mirror(mirror_epoch, |role| role == MirrorRole::Truncating)?;
         // Followers' fetches and the metadata wait for the lock.
         let prepared_log = self.log.load_full();

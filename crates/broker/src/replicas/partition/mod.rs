@@ -45,6 +45,7 @@ use parking_lot::Mutex;
 
 pub(crate) use append::{Acks, AppendError, Appended, TransactionRules};
 pub(crate) use fetch::{FetchedPartition, Isolation, Reader};
+pub(crate) use flush::DueFlushes;
 pub(crate) use following::{FetchedRecords, FollowError};
 pub(crate) use hosted::{HostedTopic, HostedTopics};
 pub(crate) use leadership::Leadership;

@@ -119,12 +119,30 @@ fn append(log: &Log, values: i64) {
     log.append_as_leader(&[batch(values)], LeaderAppend::client(5, 0)).unwrap();
 }
 
+fn produce(partition: &Arc<Partition>, due_flushes: &mut DueFlushes) -> Appended {
+    partition.append(batch(1), Acks::Leader, TransactionRules::default(), 0, due_flushes).unwrap()
+}
+
 fn batch(values: i64) -> AcceptedBatch<'static> {
     let mut builder = BatchBuilder::new(0);
     for timestamp in 0..values {
         builder.append(&NewRecord { timestamp, key: None, value: Some(b"value"), headers: &[] });
     }
     builder.finish()
+}
+
+#[test]
+fn the_flushes_of_a_request_start_after_its_last_append() {
+    let (partitions, mut due_flushes) = (["a", "b", "unflushed"].map(partition), DueFlushes::default());
+    for (partition, flush_messages) in partitions.iter().zip([1, 1, i64::MAX]) {
+        partition.follow(1, &led(5), &cluster(&[1, 2]).cluster);
+        partition.log().set_config(Arc::new(LogConfig { flush_messages, ..LogConfig::default() }));
+        produce(partition, &mut due_flushes);
+    }
+    let under_way = || partitions.each_ref().map(|partition| partition.flushes.is_under_way());
+    assert_eq!(under_way(), [false; 3]);
+    drop(due_flushes);
+    assert_eq!(under_way(), [true, true, false]);
 }
 
 /// Nothing of a full segment may be lost that the segments behind it still have.
@@ -144,12 +162,12 @@ fn a_follower_flushes_the_segments_it_has_filled() {
     assert_eq!(is_flushing, [false, true], "the second batch begins a segment");
 }
 
-#[test]
-fn a_copy_is_flushed_while_it_is_filled() {
+/// A partition of an exact mirror, which is led here.
+fn mirrored(role: MirrorRole) -> Arc<Partition> {
     let (partition, layers) = (partition("t"), Layers::default());
     let plain = PartitionSettings::new(TopicConfig::defaults(&layers), &BrokerConfig::new(&layers).unwrap());
     let mirror = MirrorState {
-        role: MirrorRole::Copy,
+        role,
         epoch: 0,
         peer_topic_id: Uuid::from_u128(2),
         peer_cluster_id: "source".into(),
@@ -157,6 +175,26 @@ fn a_copy_is_flushed_while_it_is_filled() {
     };
     partition.set_settings(Arc::new(PartitionSettings { mirror: Some(mirror), ..plain }));
     partition.follow(1, &led(5), &cluster(&[1, 2]).cluster);
+    partition
+}
+
+#[test]
+fn a_mirror_is_told_that_a_closed_log_was_not_truncated() {
+    let [open, closed] = [MirrorRole::Truncating; 2].map(mirrored);
+    for partition in [&open, &closed] {
+        append(&partition.log(), 1);
+        append(&partition.log(), 1);
+    }
+    closed.log().close(true).unwrap();
+    let truncate =
+        |partition: &Partition| (partition.truncate_as_leader(0, 1, 2), partition.log().log_end_offset());
+    assert_eq!(truncate(&open), (Ok(5), 1));
+    assert_eq!(truncate(&closed), (Err(ErrorCode::KAFKA_STORAGE_ERROR), 2));
+}
+
+#[test]
+fn a_copy_is_flushed_while_it_is_filled() {
+    let partition = mirrored(MirrorRole::Copy);
     let value = vec![0; COPY_FLUSH_BYTES as usize / 2];
     let is_flushing = [0, 1].map(|offset| {
         let mut builder = BatchBuilder::new(offset);
@@ -358,7 +396,7 @@ fn a_follower_that_compaction_has_overtaken_copies_again_once() {
 fn a_hand_over_names_the_followers_that_lack_acknowledged_records_and_holds_new_ones() {
     let (partition, hand_over) = (partition("t"), crate::condition::hand_over::HandOver::default());
     partition.follow(1, &led(5), &cluster(&[1, 2]).cluster);
-    let append = || partition.append(batch(1), Acks::Leader, TransactionRules::default(), 0).unwrap();
+    let append = || produce(&partition, &mut DueFlushes::default());
     let fetch_at = |fetch_offset| {
         let fetch = FollowerFetch {
             replica_id: 2,
