@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use klamm_log::disk::simulated::{Crash, SimulatedDisk};
+use klamm_log::disk::simulated::{Crash, Fault, Operation, SimulatedDisk};
 use klamm_log::disk::{Access, Disk};
 use klamm_log::{
     LeaderAppend, Loading, Log, LogConfig, LogDirs, StorageError, TopicPartition, flush_together,
@@ -69,6 +69,17 @@ fn logs_share_one_sync_and_a_clean_stop_leaves_no_journal() {
     assert!(JOURNAL_FILES.iter().all(|file| disk.metadata(Path::new(file)).is_err()));
     let dirs = try_start(&disk).unwrap();
     assert_eq!(texts(&dirs.get(&partition(0)).unwrap().log), ["first", "second", "third"]);
+}
+
+#[test]
+fn the_journal_takes_new_records_without_reading_their_segments() {
+    let disk = SimulatedDisk::seeded(1);
+    let (_dirs, logs) = journaled(&disk);
+    assert!(logs.iter().all(|log| append(log, "third")));
+    // A log whose bytes cannot be read is synced by itself, which raises its recovery point.
+    disk.inject(Fault::always(Operation::Read, ".log", std::io::ErrorKind::Other));
+    assert!(flush_together(&logs).iter().all(Result::is_ok));
+    assert!(logs.iter().all(|log| (log.recovery_point(), log.durable_offset()) == (1, 3)));
 }
 
 #[test]

@@ -31,7 +31,7 @@ pub(crate) struct Tails {
 #[derive(Debug)]
 struct Tail {
     all: Arc<Tails>,
-    /// Whether a fetch has asked for the file. That of a follower has no readers, and keeps nothing.
+    /// Whether a fetch or the journal reads the file. Without them, as on most followers, it keeps nothing.
     has_readers: AtomicBool,
     window: Mutex<Window>,
 }

@@ -148,7 +148,10 @@ impl Log {
         let Identity { folder, topic_id } = self.identity()?;
         let position = self.journal_position(&segment, end)?;
         let mut batches = vec![0; end.size.checked_sub(position)? as usize];
-        disk::read_exact_at(&*segment.handle().ok()?, &mut batches, position).ok()?;
+        let file = segment.handle().ok()?;
+        // The next entry's bytes then come from memory, also on a follower, whose file has no other readers.
+        file.expect_reads();
+        disk::read_exact_at(&*file, &mut batches, position).ok()?;
         let base_offset = segment.base_offset();
         // Even an entry without bytes is added, because the one before it may not be durable yet.
         let records = Records { folder: &folder, topic_id, base_offset, position, batches: &batches };
