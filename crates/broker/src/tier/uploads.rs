@@ -56,11 +56,13 @@ impl Uploads {
     pub(super) fn configure(&self, slots: i32, request_timeout: Duration) {
         self.all.resize(slots);
         self.further.resize(slots / 2);
-        {
+        let old_slots = {
             let mut pace = self.pace.lock();
-            (pace.slots, pace.slow) = (slots, request_timeout / SLOW_UPLOADS_PER_TIMEOUT);
-        }
-        self.change_window(|_| slots);
+            pace.slow = request_timeout / SLOW_UPLOADS_PER_TIMEOUT;
+            std::mem::replace(&mut pace.slots, slots)
+        };
+        // A change of the settings does not widen the line, so a window that has shrunk stays as it is.
+        self.change_window(|window| if window == old_slots { slots } else { window });
     }
 
     /// Waits until the partition may copy a segment.
@@ -159,6 +161,16 @@ mod tests {
         let hanging = copies(&uploads, 0..4);
         let _hanging = running(&hanging);
         assert_eq!(running(&copies(&uploads, 4..5)).len(), 1);
+    }
+
+    #[test]
+    fn new_settings_keep_a_window_that_has_shrunk() {
+        let uploads = uploads();
+        uploads.configure(2 * SLOTS, TIMEOUT);
+        assert_eq!(uploads.pace.lock().window, 2 * SLOTS);
+        copies(&uploads, 0..10).iter().for_each(SegmentUploads::note_failure);
+        uploads.configure(SLOTS, TIMEOUT);
+        assert_eq!(copies(&uploads, 0..10).len(), 1);
     }
 
     #[test]
