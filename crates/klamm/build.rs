@@ -1,4 +1,4 @@
-//! Tells the binary how it was built, and lets the linker of an optimised build merge identical functions.
+//! Tells the binary how it was built, and has the linker make an optimised build smaller.
 
 #![allow(clippy::print_stdout, reason = "cargo reads a build script's standard output")]
 
@@ -8,17 +8,34 @@ use std::process::Command;
 /// Each crate compiles its own instances of generic functions, and many of them are the same machine code.
 const MERGE_IDENTICAL_FUNCTIONS: &str = "-Wl,--icf=all";
 
+/// The loader reads all relocations at each start, and their pages stay in the process. Packed, they take 33 kB in place
+/// of 2.9 MB. The loader of glibc knows this form since 2.36.
+const PACK_RELOCATIONS: &str = "-Wl,-z,pack-relative-relocs";
+
 fn main() {
     name_version();
     let opt_level = std::env::var("OPT_LEVEL").unwrap_or_default();
     println!("cargo::rustc-env=KLAMM_OPT_LEVEL={opt_level}");
-    if opt_level != "0" && linker_takes(MERGE_IDENTICAL_FUNCTIONS) == Some(true) {
+    if opt_level == "0" {
+        return;
+    }
+    if link_probe(MERGE_IDENTICAL_FUNCTIONS).is_some() {
         println!("cargo::rustc-link-arg-bins={MERGE_IDENTICAL_FUNCTIONS}");
+    }
+    // Only this machine's loader can be asked, so a binary for another target stays as it is.
+    let is_native = std::env::var_os("TARGET") == std::env::var_os("HOST");
+    if is_native && link_probe(PACK_RELOCATIONS).is_some_and(|probe| runs(&probe)) {
+        println!("cargo::rustc-link-arg-bins={PACK_RELOCATIONS}");
     }
 }
 
-/// Links an empty program with this argument. LLVM's linker has options that GNU's refuses.
-fn linker_takes(argument: &str) -> Option<bool> {
+fn runs(program: &Path) -> bool {
+    Command::new(program).output().is_ok_and(|output| output.status.success())
+}
+
+/// Returns an empty program that is linked with this argument. `None` if the linker refuses it, as GNU's does with some
+/// options of LLVM's.
+fn link_probe(argument: &str) -> Option<PathBuf> {
     let folder = PathBuf::from(std::env::var_os("OUT_DIR")?);
     std::fs::write(folder.join("probe.rs"), "fn main() {}").ok()?;
     let mut rustc = Command::new(std::env::var_os("RUSTC")?);
@@ -27,7 +44,8 @@ fn linker_takes(argument: &str) -> Option<bool> {
     let flags = std::env::var("CARGO_ENCODED_RUSTFLAGS").unwrap_or_default();
     rustc.args(flags.split('\x1f').filter(|flag| !flag.is_empty()));
     rustc.args(std::env::var("RUSTC_LINKER").map(|linker| format!("-Clinker={linker}")));
-    Some(rustc.arg(format!("-Clink-arg={argument}")).output().ok()?.status.success())
+    let is_linked = rustc.arg(format!("-Clink-arg={argument}")).output().ok()?.status.success();
+    is_linked.then(|| folder.join("probe"))
 }
 
 /// The commit is `KLAMM_COMMIT` if that is set, and otherwise git's.

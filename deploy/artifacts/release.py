@@ -19,6 +19,9 @@ SUMMARY = "Apache Kafka, rebuilt: a broker and its tools in one binary"
 ELF_MACHINES = {62: "x86_64", 183: "aarch64"}
 MACH_O_PROCESSORS = {0x01000007: "x86_64", 0x0100000C: "aarch64"}
 PT_INTERP = 3
+# A binary with packed relocations asks glibc for this version, whose name has no number.
+PACKED_RELOCATIONS_VERSION = b"\0GLIBC_ABI_DT_RELR\0"
+PACKED_RELOCATIONS_GLIBC_MINOR = 36
 COMPLETIONS = {
     "bash": "bash-completion/completions/klamm",
     "zsh": "zsh/site-functions/_klamm",
@@ -91,8 +94,11 @@ class Binary:
         """Returns the oldest glibc that runs the binary, or `None` if it needs none."""
         if self.is_static:
             return None
-        minors = re.findall(rb"\0GLIBC_2\.(\d+)(?=\0)", self.path.read_bytes())
-        return f"2.{max(map(int, minors))}" if minors else None
+        content = self.path.read_bytes()
+        minors = [int(minor) for minor in re.findall(rb"\0GLIBC_2\.(\d+)(?=\0)", content)]
+        if PACKED_RELOCATIONS_VERSION in content:
+            minors.append(PACKED_RELOCATIONS_GLIBC_MINOR)
+        return f"2.{max(minors)}" if minors else None
 
 
 @dataclass
