@@ -6,7 +6,10 @@ use std::{fs, thread};
 
 use serde_json::{Value, json};
 
+use crate::failure::{Failure, Result};
 use crate::target::KAFKA_VERSION;
+
+const STAT: &str = "/proc/stat";
 
 /// The hardware and the kernel.
 pub(crate) struct Machine {
@@ -61,8 +64,31 @@ impl fmt::Display for Machine {
     }
 }
 
+/// Returns the time for which a virtual machine's cores wanted to run and its host did not let them, since its start.
+pub(crate) fn stolen_seconds() -> Result<f64> {
+    let stat = fs::read_to_string(STAT).map_err(Failure::doing(STAT))?;
+    let ticks = stolen_ticks(&stat).ok_or_else(|| Failure::Other(format!("no stolen time in {STAT}")))?;
+    Ok(ticks as f64 / rustix::param::clock_ticks_per_second() as f64)
+}
+
+/// The first line has the sums of all cores: user, nice, system, idle, iowait, irq, softirq and then steal.
+fn stolen_ticks(stat: &str) -> Option<u64> {
+    stat.lines().next()?.strip_prefix("cpu ")?.split_whitespace().nth(7)?.parse().ok()
+}
+
 /// The first line of what a program says; empty if it cannot be run.
 pub(crate) fn said(program: &str, arguments: &[&str]) -> String {
     let output = Command::new(program).args(arguments).output().map(|output| output.stdout);
     String::from_utf8_lossy(&output.unwrap_or_default()).lines().next().unwrap_or_default().to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stolen_time_is_that_of_all_cores() {
+        assert_eq!(stolen_ticks("cpu  1 2 3 4 5 6 7 80 9 10\ncpu0 1 2 3 4 5 6 7 40 9 10\n"), Some(80));
+        assert_eq!(stolen_ticks("cpu  1 2 3 4\ncpu0 1 2 3 4\n"), None);
+    }
 }

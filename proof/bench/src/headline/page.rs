@@ -21,6 +21,8 @@ const USUAL: (u32, i32) = (RATE, PARTITIONS);
 const NOT_MEASURED: &str = "not measured";
 /// Nodes and clients that take this share of the machine's cores have used it up.
 const USED_UP_SHARE: f64 = 0.9;
+/// A host that withholds this share of the machine's cores can decide the 99th percentile.
+const STOLEN_SHARE: f64 = 0.02;
 
 /// Fails unless the page has the marks.
 pub(super) fn check(path: &Path) -> Result<()> {
@@ -125,6 +127,7 @@ fn facts(saved: &Saved) -> String {
             cores_by_rate(side),
             largest(side),
             overloads(side, *machine_cores),
+            stalls(side, *machine_cores),
             (!side.missing.is_empty()).then(missing),
         ];
         facts.push(sentences.into_iter().flatten().collect::<Vec<_>>().join("\n  "));
@@ -174,24 +177,33 @@ fn largest(side: &Side) -> Option<String> {
 
 /// Names the loads at which nodes and clients have used up the machine.
 fn overloads(side: &Side, machine_cores: usize) -> Option<String> {
-    let is_overload = |load: &(u32, i32)| {
-        let cores = side.series(*load, |round| round.cores + round.client_cores);
-        cores.is_some_and(|cores| cores.median() >= USED_UP_SHARE * machine_cores as f64)
-    };
+    let used = |round: &Round| round.cores + round.client_cores;
+    let loads = loads_reaching(side, used, USED_UP_SHARE * machine_cores as f64)?;
+    Some(format!(
+        "**With its clients it used up the machine** at {loads}.\n  \
+         There its cores are a lower bound, and its latency is that of an overload."
+    ))
+}
+
+/// Names the loads during which the host of a virtual machine has stopped it.
+fn stalls(side: &Side, machine_cores: usize) -> Option<String> {
+    let loads = loads_reaching(side, |round| round.stolen_cores, STOLEN_SHARE * machine_cores as f64)?;
+    Some(format!(
+        "The machine's host withheld {:.0} % of the cores or more at {loads}.",
+        STOLEN_SHARE * 100.0
+    ))
+}
+
+/// Lists the loads at which the median of a figure reaches a bound. `None` if there is none.
+fn loads_reaching(side: &Side, of: fn(&Round) -> f64, bound: f64) -> Option<String> {
+    let reaches = |load: &(u32, i32)| side.series(*load, of).is_some_and(|series| series.median() >= bound);
     let name = |(rate, partitions): (u32, i32)| match partitions {
         PARTITIONS => format!("{} records/s", count(rate)),
         _ => format!("{} partitions", count(partitions)),
     };
     let rates = side.ladder().into_iter().map(|(rate, _)| (rate, PARTITIONS));
-    let loads =
-        Vec::from_iter(rates.chain(SIZES.map(|size| (SLOW_RATE, size))).filter(is_overload).map(name));
-    (!loads.is_empty()).then(|| {
-        format!(
-            "**With its clients it used up the machine** at {}.\n  \
-             There its cores are a lower bound, and its latency is that of an overload.",
-            loads.join("; ")
-        )
-    })
+    let loads = Vec::from_iter(rates.chain(SIZES.map(|size| (SLOW_RATE, size))).filter(reaches).map(name));
+    (!loads.is_empty()).then(|| loads.join("; "))
 }
 
 fn latency_chart(saved: &Saved) -> String {
@@ -269,6 +281,15 @@ mod tests {
         assert!(!klamm.contains("used up") && kafka.contains("used up the machine** at 2,000 records/s."));
         assert!(kafka.contains("Not measured, or only in part: 9,600 partitions (no time was left)."));
         assert!(!part.to_lowercase().contains("static"));
+    }
+
+    #[test]
+    fn a_load_is_named_if_the_host_has_stalled_most_of_its_rounds() {
+        let mut side = side(0.4, 9.0);
+        side.points[0].rounds[0].stolen_cores = 0.3;
+        assert_eq!(stalls(&side, 2), None);
+        side.points[0].rounds[1].stolen_cores = 0.05;
+        assert!(stalls(&side, 2).unwrap().ends_with("2 % of the cores or more at 2,000 records/s."));
     }
 
     #[test]

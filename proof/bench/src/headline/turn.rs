@@ -162,11 +162,11 @@ impl Turn<'_> {
 
     fn round(&self, load: &mut Everyday<'_>, rate: u32, time: Duration) -> Result<Round> {
         let round = load.round(rate, time)?;
-        let Round { cores, compiler_cores, client_cores, p50_ms, p99_ms, .. } = round;
+        let Round { cores, compiler_cores, client_cores, stolen_cores, p50_ms, p99_ms, .. } = round;
         let (p50, p99) = (figure(p50_ms), figure(p99_ms));
         self.say(&format!(
             "  {rate}/s: {cores:.3} cores (compilers {compiler_cores:.3}), clients {client_cores:.2}, \
-             p50 {p50} ms, p99 {p99} ms"
+             stolen {stolen_cores:.2}, p50 {p50} ms, p99 {p99} ms"
         ));
         Ok(round)
     }

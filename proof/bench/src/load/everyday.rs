@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use klamm_peers::everyday::{Clients, Load};
 
 use crate::failure::Result;
+use crate::machine::stolen_seconds;
 use crate::process::{compiler_seconds, cpu_seconds, resident_mib};
 use crate::target::Cluster;
 use crate::wire::{
@@ -39,6 +40,8 @@ pub(crate) struct Round {
     /// The part of `cores` that a JVM's compilers took.
     pub(crate) compiler_cores: f64,
     pub(crate) client_cores: f64,
+    /// The cores that the host of a virtual machine has withheld. Nodes and clients stand still meanwhile.
+    pub(crate) stolen_cores: f64,
     pub(crate) mib: f64,
     pub(crate) p50_ms: f64,
     pub(crate) p99_ms: f64,
@@ -76,17 +79,28 @@ impl<'a> Everyday<'a> {
     pub(crate) fn round(&mut self, per_second: u32, counted: Duration) -> Result<Round> {
         let (pids, clients) = (self.cluster.pids(), self.load.pid());
         let sum = |of: fn(u32) -> Result<f64>| pids.iter().map(|pid| of(*pid)).sum::<Result<f64>>();
-        let used = || -> Result<_> { Ok([sum(compiler_seconds)?, sum(cpu_seconds)?, cpu_seconds(clients)?]) };
+        let used = || -> Result<_> {
+            Ok([sum(compiler_seconds)?, sum(cpu_seconds)?, cpu_seconds(clients)?, stolen_seconds()?])
+        };
         self.load.begin_round(per_second, SETTLE, counted)?;
         let end = Instant::now() + SETTLE + counted;
         thread::sleep(SETTLE);
         let (before, began) = (used()?, Instant::now());
         thread::sleep(end.saturating_duration_since(began));
         let (after, seconds) = (used()?, began.elapsed().as_secs_f64());
-        let [compiler_cores, cores, client_cores] = [0, 1, 2].map(|at| (after[at] - before[at]) / seconds);
+        let [compiler_cores, cores, client_cores, stolen_cores] =
+            std::array::from_fn(|at| (after[at] - before[at]) / seconds);
         let [p50_ms, p99_ms] = self.load.end_round()?;
         self.topic.check_in_sync(self.cluster.nodes()[0].address(), pids.len())?;
-        Ok(Round { cores, compiler_cores, client_cores, mib: sum(resident_mib)?, p50_ms, p99_ms })
+        Ok(Round {
+            cores,
+            compiler_cores,
+            client_cores,
+            stolen_cores,
+            mib: sum(resident_mib)?,
+            p50_ms,
+            p99_ms,
+        })
     }
 }
 

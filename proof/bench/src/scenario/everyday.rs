@@ -7,7 +7,7 @@ use klamm_peers::everyday::Clients;
 use super::Goal::AtMost;
 use super::{Figures, Metric, Scenario, Stage};
 use crate::failure::{Failure, Result};
-use crate::load::everyday::{Everyday, LONE_RATE, PARTITIONS, RATE, SETTINGS, is_warm, warm_up};
+use crate::load::everyday::{Everyday, LONE_RATE, PARTITIONS, RATE, Round, SETTINGS, is_warm, warm_up};
 use crate::target::{Cluster, Target};
 
 const WARM_UP_MAX: Duration = Duration::from_secs(600);
@@ -82,6 +82,7 @@ pub(super) fn scenarios() -> Vec<Scenario> {
             metrics: vec![
                 aimed("cores", 0.2),
                 Metric::new("clients' cores"),
+                Metric::new("stolen cores"),
                 Metric::new("MiB"),
                 Metric::new("p50 ms"),
                 aimed("p99 ms", 0.1),
@@ -116,7 +117,8 @@ fn run(stage: &Stage<'_>, variant: Variant) -> Result<Figures> {
                 return Err(Failure::Other(format!("the cost still falls after {WARM_UP_MAX:?}")));
             }
         }
-        let round = load.round(variant.per_second, window)?;
-        Ok(Figures::new([round.cores, round.client_cores, round.mib, round.p50_ms, round.p99_ms]))
+        let Round { cores, client_cores, stolen_cores, mib, p50_ms, p99_ms, .. } =
+            load.round(variant.per_second, window)?;
+        Ok(Figures::new([cores, client_cores, stolen_cores, mib, p50_ms, p99_ms]))
     })
 }
