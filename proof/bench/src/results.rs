@@ -64,9 +64,9 @@ impl Row {
         self.ratio_of(Target::Klamm, other)
     }
 
-    /// A target's median divided by that of another.
+    /// A target's median divided by that of another. `None` if that is zero.
     pub(crate) fn ratio_of(&self, target: Target, other: Target) -> Option<f64> {
-        Some(self.series(target)?.median() / self.series(other)?.median())
+        Some(self.series(target)?.median() / self.series(other)?.median()).filter(|ratio| ratio.is_finite())
     }
 
     /// Reads a row from the JSON of a run; `None` if that run did not measure it.

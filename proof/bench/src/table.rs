@@ -192,6 +192,8 @@ mod tests {
         assert!(!table(&row).contains("other build"));
         row.set(Target::OtherBuild, vec![0.6], false);
         assert!(table(&row).replace(' ', "").ends_with("|0.60|0.50|\n"), "{}", table(&row));
+        row.set(Target::OtherBuild, vec![0.0], false);
+        assert!(table(&row).replace(' ', "").ends_with("|0.0000||\n"), "{}", table(&row));
     }
 
     #[test]
