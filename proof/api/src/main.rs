@@ -15,13 +15,15 @@ mod reexports;
 mod shapes;
 
 /// The libraries under the promise, each with the crates whose items it re-exports.
-const LIBRARIES: [(&str, &[&str]); 6] = [
+const LIBRARIES: [(&str, &[&str]); 8] = [
     ("klamm_client", &["klamm_net", "klamm_protocol", "klamm_records", "klamm_security"]),
     ("klamm_streams", &[]),
     ("klamm_embedded", &[]),
     ("klamm_connect", &["klamm_connect_api"]),
     ("klamm_connect_api", &[]),
     ("klamm_registry", &["klamm_serdes"]),
+    ("klamm_operations", &[]),
+    ("klamm_streams_serdes", &[]),
 ];
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
